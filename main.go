@@ -7,6 +7,12 @@ import (
 	"os"
 
 	"kahuna/internal/app/cli"
+	"kahuna/internal/app/lockrun"
 )
 
-func main() { os.Exit(cli.Run(os.Args)) }
+func main() {
+	if lockrun.IsGuardian() {
+		os.Exit(lockrun.Guard())
+	}
+	os.Exit(cli.Run(os.Args))
+}

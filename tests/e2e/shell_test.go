@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +23,9 @@ func prints(t *testing.T, s *framework.Server, want string, wantCode int, args .
 
 func TestShellCommands(t *testing.T) {
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
+	prints(t, s, "30000\n30000\n", 0, "lock", "a", "--", program, "lease", "--", "printenv", "KAHUNA_LOCK_TTL_MS", "KAHUNA_LEASE_TTL_MS")
 	t.Run("lease", func(t *testing.T) { shellLease(t, s) })
+	t.Run("if-held", func(t *testing.T) { shellIfHeld(t, s) })
 	t.Run("kv list", func(t *testing.T) { shellList(t, s) })
 	t.Run("locks", func(t *testing.T) { shellLocks(t, s) })
 }
@@ -57,6 +60,31 @@ func shellLease(t *testing.T, s *framework.Server) {
 	prints(t, s, "up/a\t2\nup/kept\t1\n", 0, "lease", "--id", id, "--key", "up/a=2", "--", program, "kv", "list", "up/")
 	expect(t, c, "0", "EXISTS", "up/a", "up/kept")
 	prints(t, s, "", 74, "lease", "--id", id, "--", "echo", "started")
+}
+
+func shellIfHeld(t *testing.T, s *framework.Server) {
+	prints(t, s, "", 64, "kv", "set", "fenced", "v", "--if-held")
+	prints(t, s, "", 64, "lease", "--", program, "kv", "del", "fenced", "--if-held")
+	prints(t, s, "", 64, "lock", "a", "--db", "1", "--", program, "kv", "del", "fenced", "--if-held", "--db", "0")
+	// The script prints the exit code of each write, before and after another owner takes the lock $1.
+	const script = `write() { "$0" kv "$@" --if-held >/dev/null; printf $?; }
+		write set fenced 1; write set fenced 2 --if-missing; write del fenced; write set fenced kept --if-missing
+		{ "$0" cli LOCKBREAK "$1"; "$0" cli LOCK "$1" other 600000; } >/dev/null
+		write set fenced late; write del fenced; "$0" kv get fenced; "$0" cli LOCKBREAK "$1" >/dev/null`
+	single := []string{"lock", "a", "--db", "2", "--ttl", "1h", "--"}
+	nested := slices.Concat(single, []string{program, "lease", "--", program, "lock", "z z", "b", "--shared", "--ttl", "1h", "--"})
+	prints(t, s, "010011kept\n", 0, append(single, "sh", "-c", script, program, "a")...)
+	for _, taken := range []string{"a", "z z", "b"} {
+		prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
+	}
+}
+
+// A server that allows the clients' default TTL, but not that of a job, runs jobs with the former.
+func TestDefaultTTLFitsTheServer(t *testing.T) {
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--lock-ttl-ms-max", "20000"}})
+	prints(t, s, "15000\n", 0, "lock", "a", "--", "printenv", "KAHUNA_LOCK_TTL_MS")
+	prints(t, s, "15000\n", 0, "lease", "--", "printenv", "KAHUNA_LEASE_TTL_MS")
+	prints(t, s, "", 65, "lock", "a", "--ttl", "30s", "--", "true")
 }
 
 func shellList(t *testing.T, s *framework.Server) {

@@ -25,17 +25,18 @@ func kvCommand() *cli.Command {
 	ifRev := &cli.Uint64Flag{Name: "if-rev", Usage: "only if the key has this revision; 0 means that it must not exist", DefaultText: "any"}
 	ifTS := &cli.Uint64Flag{Name: "if-ts", Usage: "only if the key has this timestamp, as kv get --json prints it; 0 means that it must not exist", DefaultText: "any"}
 	ifValue := &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
+	ifHeld := &cli.BoolFlag{Name: "if-held", Usage: "only while all locks of the surrounding kahuna lock commands are held; combines with one other condition"}
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
 			&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"}),
 		callCommand("set", "KEY [VALUE]", "set a key and print its new revision; reads standard input if VALUE is omitted or -", 1, 2, kvSet,
-			ifRev, ifTS, ifValue,
+			ifRev, ifTS, ifValue, ifHeld,
 			&cli.BoolFlag{Name: "if-missing", Usage: "only if the key does not exist"},
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, kvDel, ifRev, ifTS, ifValue),
+		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, kvDel, ifRev, ifTS, ifValue, ifHeld),
 		kvListCommand(), kvWatchCommand())
 }
 
@@ -119,12 +120,16 @@ func conditions(c *invocation) (args []string, err error) {
 	args = c.appendOption(args, "NX", "if-missing")
 	args = c.appendOption(args, "XX", "if-there")
 	if len(args) > 2 || len(args) == 2 && (args[0] == "NX" || args[0] == "XX") {
-		return nil, usage(errors.New("only one of the --if- conditions can be given"))
+		return nil, usage(errors.New("only one of the --if- conditions can be given, besides --if-held"))
 	}
 	return args, nil
 }
 
 func kvSet(c *session) error {
+	holds, err := c.fences()
+	if err != nil {
+		return err
+	}
 	value, err := valueOf(c.args[1:])
 	if err != nil {
 		return err
@@ -143,14 +148,14 @@ func kvSet(c *session) error {
 		more = append(more, "PX", strconv.FormatInt(c.Duration("ttl").Milliseconds(), 10))
 	}
 	more = c.appendOption(more, "KEEPTTL", "keep-ttl")
-	r, err := c.call(false, append([]string{"KSET", c.args[0], value}, more...)...)
+	revision, err := c.writeFenced(holds, append([]string{"KSET", c.args[0], value}, more...))
 	if err != nil {
 		return err
 	}
-	if r.Nil() {
-		return c.no(errors.New("the condition failed; nothing was changed"))
+	if revision == 0 {
+		return c.no(fmt.Errorf("%s; nothing was changed", unmet(holds)))
 	}
-	return c.print(r.Int, map[string]any{"key": c.args[0], "revision": r.Int})
+	return c.print(revision, map[string]any{"key": c.args[0], "revision": revision})
 }
 
 // valueOf returns the value from the command line or from standard input.
@@ -166,16 +171,20 @@ func valueOf(args []string) (string, error) {
 }
 
 func kvDel(c *session) error {
+	holds, err := c.fences()
+	if err != nil {
+		return err
+	}
 	more, err := conditions(c.invocation)
 	if err != nil {
 		return err
 	}
-	r, err := c.call(false, append([]string{"KDEL", c.args[0]}, more...)...)
+	deleted, err := c.writeFenced(holds, append([]string{"KDEL", c.args[0]}, more...))
 	if err != nil {
 		return err
 	}
-	if r.Int == 0 {
-		return c.no(errors.New("nothing was deleted: the key does not exist or the condition failed"))
+	if deleted == 0 {
+		return c.no(fmt.Errorf("nothing was deleted: the key does not exist or %s", unmet(holds)))
 	}
-	return c.print(r.Int, map[string]any{"key": c.args[0], "deleted": r.Int})
+	return c.print(deleted, map[string]any{"key": c.args[0], "deleted": deleted})
 }

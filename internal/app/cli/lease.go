@@ -7,7 +7,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"kahuna/client"
 	"kahuna/internal/app/lockrun"
 )
 
@@ -44,7 +43,7 @@ func leaseCommand() *cli.Command {
 	var keys keyList
 	flags := append([]cli.Flag{
 		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
-		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the keys stay if this process dies", Value: client.TTLDefault},
+		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the keys stay if this process dies", Value: lockrun.TTLDefault},
 		&cli.Int64Flag{Name: "id", Usage: "continue the live lease with this `ID` instead of granting one", DefaultText: "a new lease"},
 		graceFlag(), onLostFlag("lease"),
 	}, clientFlags()...)
@@ -63,7 +62,7 @@ func leaseCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return runFailure(lockrun.Lease(c.ctx, o, c.Int64("id"), keys))
+			return runFailure(withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lease(c.ctx, o, c.Int64("id"), keys) }))
 		})
 	command.Description = leaseDescription
 	return command

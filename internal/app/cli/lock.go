@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -15,21 +14,19 @@ import (
 	"kahuna/internal/base/text"
 )
 
-const graceDefault = 5 * time.Second // capped at a third of the TTL
-
 const lockDescription = `The command inherits standard input, output and error and receives forwarded signals. No shell is involved.
 Its environment has KAHUNA_LOCK_NAME, KAHUNA_LOCK_TOKEN (the fencing token: pass it to the protected
 resource), KAHUNA_LOCK_OWNER and KAHUNA_LOCK_TTL_MS. Several locks are acquired all or nothing.
 
-In the foreground of a terminal, SIGINT and SIGQUIT are not forwarded, because the terminal already
-delivers them to the command. Send SIGTERM to stop it from another process.
+The job is the command with everything that it has started. SIGTERM, SIGINT, SIGHUP and SIGQUIT reach the
+whole job, and the lock is then kept until all of it has ended. Processes that a command leaves behind when
+it exits on its own are not stopped and no longer protected.
 
-The lock is renewed every third of its TTL. If it cannot be renewed, the command and its descendants get
-SIGTERM, then SIGKILL after the grace period, before the lock expires. Processes that outlive a command
-that exits on its own are not stopped and no longer protected.
+The lock is renewed every third of its TTL. If it cannot be renewed, the job gets SIGTERM, then SIGKILL after
+the grace period, before the lock expires. If kahuna lock is killed, the job is killed too.
+On macOS, the job is only the command's process group, and on a terminal only the command.
 
-kill -9 of kahuna lock kills the command (on Linux) but not its descendants, which continue without the
-lock. End scripts with exec, or check the fencing token in the protected resource.
+In the job, kahuna kv set --if-held and kahuna kv del --if-held write only while the locks are held.
 
 Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it could not be started;
 75 (or -E) held by another owner; 74 lock lost and command stopped; 69 no server reachable;
@@ -43,7 +40,7 @@ EXAMPLES:
 func lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
-		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the locks stay held if this process dies", Value: client.TTLDefault},
+		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the locks stay held if this process dies", Value: lockrun.TTLDefault},
 		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
 		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
 		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},
@@ -74,7 +71,8 @@ func lock(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	err = lockrun.Lock(c.ctx, o, r)
+	outer, _ := lockrun.Surrounding(c.getenv, o.Client.DB) // Invalid variables do not come from a kahuna lock.
+	err = withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lock(c.ctx, o, r, outer) })
 	held, isHeld := errors.AsType[*client.HeldError](err)
 	if !isHeld {
 		return runFailure(err)
@@ -88,7 +86,7 @@ func lock(c *invocation) error {
 
 // runOptions returns the options that kahuna lock and kahuna lease share.
 func runOptions(c *invocation) (lockrun.Options, error) {
-	grace := min(graceDefault, c.Duration("ttl")/3)
+	grace := min(lockrun.GraceDefault, c.Duration("ttl")/3)
 	if c.IsSet("grace") {
 		grace = c.Duration("grace")
 	}
@@ -110,6 +108,21 @@ func runOptions(c *invocation) (lockrun.Options, error) {
 		o.Environ = append(slices.Clip(o.Environ), "KAHUNA_DB="+c.String("db"))
 	}
 	return o, err
+}
+
+// withAllowedTTL calls run. If the server's lock-ttl-ms-max forbids the default TTL, it calls run again with the
+// shorter default of the clients.
+func withAllowedTTL(c *invocation, o lockrun.Options, run func(lockrun.Options) error) error {
+	err := run(o)
+	refusal, refused := errors.AsType[*client.ServerError](err)
+	if !refused || c.IsSet("ttl") || !strings.Contains(refusal.Error(), "ERR lease too long") {
+		return err
+	}
+	o.TTL = client.TTLDefault
+	if checkRun(o) != nil {
+		return err
+	}
+	return run(o)
 }
 
 func checkLock(c *invocation, r client.LockRequest) error {

@@ -11,21 +11,26 @@ import (
 )
 
 // Lock acquires the locks of r for o.TTL, runs the command and releases the locks. Its error is
-// either a client error or has an exit code, such as the command's own.
-func Lock(ctx context.Context, o Options, r client.LockRequest) error {
+// either a client error or has an exit code, such as the command's own. outer are the Surrounding holds.
+func Lock(ctx context.Context, o Options, r client.LockRequest, outer []Hold) error {
 	r.TTL = o.TTL
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
 		hold, err := pool.Acquire(ctx, r)
 		if err != nil {
 			return nil, err
 		}
-		var tokens []string
-		for _, token := range hold.Tokens() {
+		var tokens, holds []string
+		for _, h := range outer {
+			holds = append(holds, h.encode())
+		}
+		for i, token := range hold.Tokens() {
+			holds = append(holds, Hold{o.Client.DB, token, r.Names[i]}.encode())
 			tokens = append(tokens, strconv.FormatInt(token, 10))
 		}
 		return &held{renewer: hold, noun: "lock", ttl: o.TTL, release: hold.Unlock, environ: []string{
 			"KAHUNA_LOCK_NAME=" + strings.Join(r.Names, " "),
 			"KAHUNA_LOCK_TOKEN=" + strings.Join(tokens, " "),
+			holdsVariable + "=" + strings.Join(holds, " "),
 			"KAHUNA_LOCK_OWNER=" + hold.Owner(),
 			fmt.Sprint("KAHUNA_LOCK_TTL_MS=", o.TTL.Milliseconds()),
 		}}, nil

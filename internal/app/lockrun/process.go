@@ -1,38 +1,39 @@
 package lockrun
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"syscall"
-
-	"kahuna/internal/app/exit"
+	"time"
 )
 
-// process is the running command and its descendants.
+// pollInterval is the time between two checks for the end of processes that are not children.
+const pollInterval = 20 * time.Millisecond
+
+// process is a running command and its descendants.
 //
-// Without a terminal, the command leads its own process group, so that signals reach all of it. On
-// a terminal it shares this process's group. Otherwise it could not read from the terminal, and it
-// would not get signals together with the rest of the script or pipeline. To stop the command, its
-// descendants are therefore found in the process table, which also covers those that created their
-// own groups. This process adopts their orphans and reaps all its children, so it can run only one
-// command at a time.
+// Without a terminal, the user's command leads its own process group. On a terminal it shares the
+// holder's group. Otherwise it could not read from the terminal, and it would not get signals together
+// with the rest of the script or pipeline. Descendants are found in the process table, which also
+// covers those that created their own groups or sessions. This process adopts their orphans and
+// reaps all its children, so it can run only one command at a time.
 type process struct {
-	cmd      *exec.Cmd
-	group    bool // the command leads its own process group
-	tree     tree
-	ended    chan struct{}
-	result   syscall.WaitStatus // set before ended is closed
-	adoptErr error              // why this process cannot adopt orphans, or nil
+	cmd  *exec.Cmd
+	tree tree
+	// sharedGroup is the process group from which the command was started. It also has unrelated members.
+	sharedGroup int
+	exited      chan struct{}      // closed when the command has exited
+	ended       chan struct{}      // closed when its descendants have exited too
+	result      syscall.WaitStatus // set before exited is closed
+	adoptErr    error              // why this process cannot adopt orphans, or nil
 }
 
-// start starts a command. Its error has the exit code that a shell would give.
-func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
-	p := &process{cmd: cmd, group: group, tree: newTree(), ended: make(chan struct{})}
+// start starts a command, which must have a SysProcAttr.
+func start(cmd *exec.Cmd) (*process, error) {
+	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{})}
 	p.adoptErr = adoptOrphans()
-	cmd.SysProcAttr = attributes(group, orphan)
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
@@ -43,79 +44,136 @@ func start(cmd *exec.Cmd, group, orphan bool) (*process, error) {
 			p.reap()
 		}
 	}()
-	err := <-started
-	if err == nil {
-		return p, nil
+	if err := <-started; err != nil {
+		return nil, err
 	}
-	code := exit.CannotRun
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		code = exit.NotFound
-	}
-	return nil, exit.With(code, fmt.Errorf("cannot run the command: %w", err))
+	return p, nil
 }
 
-// reap collects exited children until the command is one of them.
+// reap collects exited children until there is none.
 func (p *process) reap() {
 	for {
-		pid, err := syscall.Wait4(-1, &p.result, 0, nil)
-		if pid == p.cmd.Process.Pid {
-			close(p.ended)
-			return
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		if err == syscall.ECHILD {
+			break
 		}
-		if err != nil && err != syscall.EINTR {
-			panic(fmt.Errorf("cannot wait for the command: %w", err)) // Only reap waits for children.
+		if pid == p.cmd.Process.Pid && !p.hasExited() {
+			p.result = status
+			close(p.exited)
 		}
 	}
+	// Where orphans cannot be adopted, they are still in the command's group.
+	for p.cmd.SysProcAttr.Setpgid && syscall.Kill(-p.cmd.Process.Pid, 0) == nil {
+		time.Sleep(pollInterval)
+	}
+	close(p.ended)
 }
 
-// end returns a channel that is closed when the command has exited.
-func (p *process) end() <-chan struct{} { return p.ended }
+func (p *process) exit() <-chan struct{} { return p.exited }
+func (p *process) end() <-chan struct{}  { return p.ended }
+
+func (p *process) hasExited() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
+}
 
 // signal sends s to the command, or to its group if it has its own. It ignores exited processes.
 func (p *process) signal(s syscall.Signal) {
-	if p.group {
+	if p.cmd.SysProcAttr.Setpgid {
 		syscall.Kill(-p.cmd.Process.Pid, s)
-		return
+	} else if !p.hasExited() {
+		p.cmd.Process.Signal(s)
 	}
-	p.cmd.Process.Signal(s)
 }
 
-// terminate sends SIGTERM to the command and its descendants, and resumes stopped ones.
-func (p *process) terminate() {
-	for _, r := range p.tree.members(nil) {
-		signaledBelow := r.pid == p.cmd.Process.Pid || p.group && r.group == p.cmd.Process.Pid
-		if !signaledBelow {
-			r.signal(syscall.SIGTERM)
-			r.signal(syscall.SIGCONT)
+// broadcast sends s once to the command and to each descendant, and resumes stopped ones. If delivered is set, it
+// omits the shared group. It also omits the job of a nested holder, which forwards the signal itself.
+//
+// A signal to a group includes a child that is just being forked. The members of the shared group must be
+// signaled one by one, so they are stopped first. Parents get s before their children and resume after them,
+// so that a script does not go on to its next step.
+func (p *process) broadcast(s syscall.Signal, delivered bool) {
+	// The command's own group is stopped before the process table is read. If it has got s from elsewhere too,
+	// as under systemd, it then has no time to start a cleanup that this copy would end.
+	if p.cmd.SysProcAttr.Setpgid {
+		p.signal(syscall.SIGSTOP)
+		defer p.signal(syscall.SIGCONT)
+	}
+	var groups []int
+	members := p.visit(isHelper, func(r descendant) bool {
+		return r.group == p.sharedGroup && !delivered && r.signal(syscall.SIGSTOP) != syscall.EPERM
+	})
+	if len(members) == 0 && (p.cmd.SysProcAttr.Setpgid || !delivered) { // There may be no process table.
+		p.signal(s)
+		p.signal(syscall.SIGCONT)
+	}
+	for _, r := range members {
+		switch {
+		case r.group != p.sharedGroup && r.group > 1: // kill(2) gives 0 and -1 other meanings.
+			if !slices.Contains(groups, r.group) {
+				groups = append(groups, r.group)
+				syscall.Kill(-r.group, s)
+			}
+		case !delivered:
+			r.signal(s)
 		}
 	}
-	p.signal(syscall.SIGTERM)
-	p.signal(syscall.SIGCONT)
+	for _, r := range slices.Backward(members) {
+		r.signal(syscall.SIGCONT)
+	}
+}
+
+// terminateBackground sends SIGTERM to the descendants that a script has started with &, which ignore Ctrl-C.
+func (p *process) terminateBackground() {
+	for _, r := range p.tree.members(nil, isHelper) {
+		if r.background {
+			r.signal(syscall.SIGTERM)
+		}
+	}
 }
 
 // kill kills the command and its descendants, even if the command has already exited. It stops all of
 // them first, so that none reacts to the death of another. Only SIGKILL cancels a fork in progress.
 func (p *process) kill() {
-	p.signalAll(syscall.SIGSTOP)
-	p.signalAll(syscall.SIGKILL)
+	p.visit(nil, func(r descendant) bool { return r.signal(syscall.SIGSTOP) != syscall.EPERM })
+	p.visit(nil, func(r descendant) bool { return r.signal(syscall.SIGKILL) != syscall.EPERM })
 	p.signal(syscall.SIGKILL)
 }
 
-// signalAll sends s to the members of the tree, until it finds no new one that accepts signals.
-func (p *process) signalAll(s syscall.Signal) {
-	signaled := map[int]bool{}
+// visit calls signal once for each member of the tree, parents first, and returns the members. It reads the process
+// table again as long as signal reports that it has reached a process, which may have forked meanwhile.
+func (p *process) visit(omit, signal func(descendant) bool) (all []descendant) {
+	known := map[int]bool{}
 	for more := true; more; {
 		more = false
-		for _, r := range p.tree.members(signaled) {
-			signaled[r.pid] = true
-			more = r.signal(s) != syscall.EPERM || more
+		for _, r := range p.tree.members(known, omit) {
+			known[r.pid] = true
+			all = append(all, r)
+			more = signal(r) || more
 		}
 	}
+	return all
 }
+
+// remaining returns the PIDs of the members of the tree.
+func (p *process) remaining() (pids []int) {
+	for _, r := range p.tree.members(nil, nil) {
+		pids = append(pids, r.pid)
+	}
+	return pids
+}
+
+// signaled reports whether a signal has ended the command, which must have exited.
+func (p *process) signaled() bool { return p.result.Signaled() }
 
 // status returns the command's exit status as a shell reports it.
 func (p *process) status() int {
-	if p.result.Signaled() {
+	if p.signaled() {
 		return 128 + int(p.result.Signal())
 	}
 	return p.result.ExitStatus()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"syscall"
@@ -21,11 +22,31 @@ func attributes(group, orphan bool) *syscall.SysProcAttr {
 	return a
 }
 
+// executable returns a path of this program. That in /proc stays valid if an upgrade replaces the file.
+func executable() (string, error) {
+	if path, err := exec.LookPath("/proc/self/exe"); err == nil {
+		return path, nil
+	}
+	return exec.LookPath(os.Args[0])
+}
+
+// setName sets the name of this process in the process list, if it can.
+func setName(name string) { os.WriteFile("/proc/self/comm", []byte(name), 0) }
+
 // descendant identifies a process. The start time distinguishes it from a later process with the
 // same PID.
 type descendant struct {
 	pid, parent, group int
 	began              string
+	// background is set if the process ignores SIGINT and does not die of SIGQUIT. A shell ignores both for
+	// a command with &, and some runtimes then install a handler for SIGQUIT.
+	background bool
+}
+
+// isHelper reports whether r is a guardian or a witness.
+func isHelper(r descendant) bool {
+	environ, _ := os.ReadFile("/proc/" + strconv.Itoa(r.pid) + "/environ") // empty for another user's process
+	return string(environ) == helperEnviron+"\x00"
 }
 
 // signal sends s if the process still exists.
@@ -50,7 +71,7 @@ func newTree() tree {
 	t := tree{inherited: map[int]string{}}
 	_, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
 	if err != syscall.ECHILD { // Without children, there is no need to read the process table.
-		for _, r := range t.members(nil) {
+		for _, r := range t.members(nil, nil) {
 			t.inherited[r.pid] = r.began
 		}
 	}
@@ -58,12 +79,12 @@ func newTree() tree {
 }
 
 // members returns the members whose PIDs are not in known. It also searches below the known ones,
-// which can leave the process table while it is read.
-func (t tree) members(known map[int]bool) (found []descendant) {
+// which can leave the process table while it is read. Unless omit is nil, it selects subtrees to leave out.
+func (t tree) members(known map[int]bool, omit func(descendant) bool) (found []descendant) {
 	table, parents := children(), slices.AppendSeq([]int{os.Getpid()}, maps.Keys(known))
 	for i := 0; i < len(parents); i++ {
 		for _, r := range table[parents[i]] {
-			if t.inherited[r.pid] != r.began && !known[r.pid] {
+			if t.inherited[r.pid] != r.began && !known[r.pid] && (omit == nil || !omit(r)) {
 				found, parents = append(found, r), append(parents, r.pid)
 			}
 		}
@@ -74,6 +95,9 @@ func (t tree) members(known map[int]bool) (found []descendant) {
 // children returns the process table, indexed by parent PID.
 func children() map[int][]descendant {
 	table := map[int][]descendant{}
+	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
+		return table // This /proc belongs to another PID namespace.
+	}
 	entries, _ := os.ReadDir("/proc") // on error the table is empty
 	for _, e := range entries {
 		if n, err := strconv.Atoi(e.Name()); err == nil {
@@ -87,17 +111,12 @@ func children() map[int][]descendant {
 
 // Positions in /proc/PID/stat after the name of the command, which ends with the last parenthesis.
 const (
-	statParent = 1
-	statGroup  = 2
-	statTyped  = 5 // the terminal's foreground process group
-	statBegan  = 19
+	statParent  = 1
+	statGroup   = 2
+	statBegan   = 19
+	statIgnored = 30 // a bit for each ignored signal
+	statCaught  = 31 // a bit for each signal with a handler
 )
-
-// foreground reports whether this process is in the terminal's foreground process group.
-func foreground() bool {
-	fields := stat("self")
-	return len(fields) > statTyped && bytes.Equal(fields[statGroup], fields[statTyped])
-}
 
 // stat returns the fields of /proc/PID/stat after the command name, or nil if there is no such
 // process.
@@ -111,10 +130,18 @@ func stat(pid string) [][]byte {
 
 func lookUp(pid int) (descendant, bool) {
 	fields := stat(strconv.Itoa(pid))
-	if len(fields) <= statBegan {
+	if len(fields) <= statCaught {
 		return descendant{}, false
 	}
 	parent, err1 := strconv.Atoi(string(fields[statParent]))
 	group, err2 := strconv.Atoi(string(fields[statGroup]))
-	return descendant{pid, parent, group, string(fields[statBegan])}, err1 == nil && err2 == nil
+	ignored, caught := fields[statIgnored], fields[statCaught]
+	background := inMask(ignored, syscall.SIGINT) && (inMask(ignored, syscall.SIGQUIT) || inMask(caught, syscall.SIGQUIT))
+	return descendant{pid, parent, group, string(fields[statBegan]), background}, err1 == nil && err2 == nil
+}
+
+// inMask reports whether a decimal signal mask contains s.
+func inMask(field []byte, s syscall.Signal) bool {
+	mask, err := strconv.ParseUint(string(field), 10, 64)
+	return err == nil && mask&(1<<(s-1)) != 0
 }

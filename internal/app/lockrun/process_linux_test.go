@@ -3,7 +3,7 @@ package lockrun
 import (
 	"fmt"
 	"io"
-	"os/exec"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -19,8 +19,8 @@ func TestKillReachesOrphans(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", group ", group), func(t *testing.T) {
 				p, out := shell(t, group, script)
 				out.ReadString('\n')
-				p.terminate()
-				<-p.ended
+				p.broadcast(syscall.SIGTERM, false)
+				<-p.exited
 				p.kill()
 				if _, err := io.ReadAll(out); err != nil {
 					t.Error(err)
@@ -36,23 +36,6 @@ func TestKillDuringForks(t *testing.T) {
 	out.ReadString('\n')
 	p.kill()
 	if _, err := io.ReadAll(out); err != nil {
-		t.Error(err)
-	}
-}
-
-// After `helper & exec kahuna lock`, the helper is a child of this process but no part of the command.
-func TestInheritedChildSurvives(t *testing.T) {
-	helper := exec.Command("cat")
-	in, _ := helper.StdinPipe()
-	if err := helper.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p, _ := shell(t, false, `sleep 40`)
-	p.terminate()
-	p.kill()
-	<-p.ended
-	in.Close()
-	if err := helper.Wait(); err != nil {
 		t.Error(err)
 	}
 }

@@ -2,7 +2,10 @@
 
 package lockrun
 
-import "syscall"
+import (
+	"os"
+	"syscall"
+)
 
 // attributes optionally gives the command its own process group. On this platform the command does
 // not die with its parent.
@@ -10,15 +13,19 @@ func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAtt
 
 // descendant is a placeholder, because this platform offers no process table. On a terminal only
 // the command is stopped, and otherwise its process group.
-type descendant struct{ pid, group int }
+type descendant struct {
+	pid, group int
+	background bool
+}
 
 func (descendant) signal(syscall.Signal) error { return nil }
 
 type tree struct{}
 
-func adoptOrphans() error                      { return nil }
-func newTree() tree                            { return tree{} }
-func (tree) members(map[int]bool) []descendant { return nil }
+func adoptOrphans() error         { return nil }
+func newTree() tree               { return tree{} }
+func isHelper(descendant) bool    { return false }
+func executable() (string, error) { return os.Executable() }
+func setName(string)              {}
 
-// foreground cannot be determined on this platform.
-func foreground() bool { return true }
+func (tree) members(map[int]bool, func(descendant) bool) []descendant { return nil }

@@ -24,7 +24,8 @@ func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 	}
 	cmd := exec.Command("sh", "-c", script)
 	cmd.Stdout = in
-	p, err := start(cmd, group, false)
+	cmd.SysProcAttr = attributes(group, false)
+	p, err := start(cmd)
 	in.Close()
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +46,7 @@ func TestKillReachesAll(t *testing.T) {
 		if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
 			t.Errorf("group %t: %q, %v", group, rest, err)
 		}
-		<-p.ended
+		<-p.exited
 		if s := p.status(); s != 128+int(syscall.SIGKILL) {
 			t.Errorf("group %t: status %d", group, s)
 		}
@@ -57,8 +58,8 @@ func TestKillReachesWhatIsLeft(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `(trap "" TERM; echo ready; sleep 600; sleep 600) & wait`)
 		out.ReadString('\n')
-		p.terminate()
-		<-p.ended
+		p.broadcast(syscall.SIGTERM, false)
+		<-p.exited
 		p.kill()
 		if _, err := io.ReadAll(out); err != nil {
 			t.Errorf("group %t: %v", group, err)
@@ -75,8 +76,8 @@ func TestOtherGroupsGoToo(t *testing.T) {
 		for _, trap := range []string{"", `trap "" TERM; `} {
 			p, out := shell(t, group, `timeout 600 sh -c '`+trap+`echo; sleep 1; sleep 1; echo bad' & wait`)
 			out.ReadString('\n')
-			p.terminate()
-			<-p.ended
+			p.broadcast(syscall.SIGTERM, false)
+			<-p.exited
 			p.kill()
 			if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
 				t.Errorf("group %t, %q: %q, %v", group, trap, rest, err)
@@ -90,8 +91,8 @@ func TestTerminateReachesStopped(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `trap "echo bye; exit 5" TERM; echo ready; kill -STOP $$; while :; do sleep 0.01; done`)
 		out.ReadString('\n')
-		p.terminate()
-		<-p.ended
+		p.broadcast(syscall.SIGTERM, false)
+		<-p.exited
 		if rest, _ := io.ReadAll(out); !strings.HasPrefix(string(rest), "bye") || p.status() != 5 {
 			t.Errorf("group %t: %q, status %d", group, rest, p.status())
 		}
@@ -100,7 +101,8 @@ func TestTerminateReachesStopped(t *testing.T) {
 
 func TestStartFails(t *testing.T) {
 	for path, want := range map[string]error{"/nonexistent": os.ErrNotExist, "/etc/passwd": os.ErrPermission, "no-such-command": exec.ErrNotFound} {
-		_, err := start(exec.Command(path), true, false)
+		_, err := start(exec.Command(path))
+		err = cannotRun(err)
 		code := exit.NotFound
 		if want == os.ErrPermission {
 			code = exit.CannotRun

@@ -16,7 +16,14 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
-	"kahuna/internal/base/text"
+)
+
+const (
+	// GraceDefault is the default of Options.Grace, if that is at most a third of the TTL.
+	GraceDefault = 5 * time.Second
+	// TTLDefault is the default of Options.TTL. The grace period shortens the time for a renewal, so with
+	// client.TTLDefault a job would not survive an outage of 8 s.
+	TTLDefault = 30 * time.Second
 )
 
 // OnLost selects what happens to the command when a lock or lease is lost.
@@ -41,7 +48,7 @@ type Options struct {
 	Log     io.Writer // messages for the user
 }
 
-// renewer is the part of client.Hold and client.Lease that the supervisor needs.
+// renewer is the part of client.Hold and client.Lease that the holder needs.
 type renewer interface {
 	Context() context.Context
 	Expiry() time.Time
@@ -61,18 +68,33 @@ type held struct {
 // acquirer acquires locks or a lease. After an error nothing is held.
 type acquirer func(context.Context, *client.Pool) (*held, error)
 
-// run acquires, runs the command and releases.
+// interruptedStatus is the exit code after SIGINT.
+const interruptedStatus = 128 + int(syscall.SIGINT)
+
+// run acquires, runs the job and releases. If SIGINT has ended one of these steps, run may end the process.
 func run(ctx context.Context, o Options, acquire acquirer) error {
 	terminal := onTerminal()
-	signals := listen(terminal)
+	signals := listen(forwarded(terminal))
 	defer signal.Stop(signals)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // The job would inherit signal.Ignore.
+	j := &holder{terminal: terminal, signals: signals, log: newMessageLog(o.Log)}
+	err := j.run(ctx, o, acquire)
+	j.log.close()
+	if j.interrupted && exit.Code(err) == interruptedStatus {
+		dieOfInterrupt(terminal)
+	}
+	return err
+}
+
+func (j *holder) run(ctx context.Context, o Options, acquire acquirer) error {
 	pool := client.NewPool(o.Client)
 	defer pool.Close()
 	var h *held
-	err := untilSignal(ctx, signals, func(ctx context.Context) (err error) {
+	err := untilSignal(ctx, j.signals, func(ctx context.Context) (err error) {
 		h, err = acquire(ctx, pool)
 		return err
 	})
+	j.interrupted = exit.Code(err) == interruptedStatus
 	if h == nil {
 		return err
 	}
@@ -81,11 +103,15 @@ func run(ctx context.Context, o Options, acquire acquirer) error {
 	}
 	status := 0
 	if err == nil {
-		status, err = runHeld(o, h, signals, terminal)
+		status, err = j.runHeld(o, h)
 	}
-	interrupted := err != nil || slices.Contains(ending, os.Signal(syscall.Signal(status-128)))
-	if failed := release(ctx, h, signals, interrupted); failed != nil && err == nil {
-		fmt.Fprintf(o.Log, "kahuna: failed to release the %s; it expires within %v: %s\n", h.noun, o.TTL, text.Escape(failed.Error()))
+	cancelled := err != nil || slices.Contains(ending, os.Signal(syscall.Signal(status-128)))
+	interrupted, failed := release(ctx, h, j.signals, cancelled)
+	if failed != nil && err == nil {
+		j.log.print(fmt.Sprintf("failed to release the %s; it expires within %v: %v", h.noun, o.TTL, failed))
+	}
+	if interrupted && !j.interrupted { // The command had no chance to handle this Ctrl-C.
+		j.interrupted, status = true, interruptedStatus
 	}
 	if status != 0 {
 		return exit.With(status, nil)
@@ -93,18 +119,19 @@ func run(ctx context.Context, o Options, acquire acquirer) error {
 	return err
 }
 
-// release releases h. It waits for a slow cluster unless the run was interrupted or a terminating signal arrives.
-func release(ctx context.Context, h *held, signals <-chan os.Signal, interrupted bool) (err error) {
+// release releases h. It waits for a slow cluster unless the run was cancelled or a terminating signal arrives.
+// It reports whether that signal was SIGINT.
+func release(ctx context.Context, h *held, signals <-chan os.Signal, cancelled bool) (interrupted bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if interrupted {
+	if cancelled {
 		cancel() // The client still tries for two seconds.
 	}
-	untilSignal(ctx, signals, func(ctx context.Context) error {
+	ended := untilSignal(ctx, signals, func(ctx context.Context) error {
 		err = h.release(ctx)
 		return nil
 	})
-	return err
+	return exit.Code(ended) == interruptedStatus, err
 }
 
 // untilSignal runs acquire, and cancels it if a terminating signal arrives.
@@ -128,28 +155,22 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, acquire func(con
 	}
 }
 
-// runHeld runs the command while the leases are renewed.
-func runHeld(o Options, h *held, signals <-chan os.Signal, terminal bool) (int, error) {
+// runHeld runs the command of o under h, and returns the exit code.
+func (j *holder) runHeld(o Options, h *held) (int, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
-	if errors.Is(cmd.Err, exec.ErrDot) {
-		cmd.Err = nil // PATH contains ".": follow it, as a shell does
+	if cmd.Err != nil && !errors.Is(cmd.Err, exec.ErrDot) { // If PATH contains ".", follow it, as a shell does.
+		return 0, cannotRun(cmd.Err)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.Env = slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
-	h.RenewUntilReleased() // the command may outlive the context, with Continue
-	p, err := start(cmd, !terminal, o.OnLost == Continue)
-	if err != nil {
-		return 0, err
+	environ := slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
+	return j.runJob(jobSpec{Path: cmd.Path, Args: cmd.Args, Env: environ, Terminal: j.terminal,
+		Noun: h.noun, TTL: o.TTL, Grace: o.Grace, OnLost: o.OnLost}, h)
+}
+
+// cannotRun returns the error for a command that did not start, with the exit code that a shell would give.
+func cannotRun(err error) error {
+	code := exit.CannotRun
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		code = exit.NotFound
 	}
-	w := newSupervisor(o, h.noun, h.Expiry(), p, func() bool { return terminal && foreground() })
-	if p.adoptErr != nil {
-		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", p.adoptErr, h.noun)
-	}
-	w.renewed = h.Renewed()
-	defer context.AfterFunc(h.Context(), func() { w.taken <- context.Cause(h.Context()) })()
-	w.watch(signals)
-	if w.stopping() {
-		return 0, exit.With(exit.Lost, fmt.Errorf("the command was stopped: %w", w.lost))
-	}
-	return p.status(), nil
+	return exit.With(code, fmt.Errorf("cannot run the command: %w", err))
 }

@@ -69,7 +69,7 @@ func TestInterruptionEndsTheWaitForARelease(t *testing.T) {
 			signals := make(chan os.Signal, 1)
 			time.AfterFunc(20*time.Second, func() { signals <- syscall.SIGINT })
 			began := time.Now()
-			if err := release(t.Context(), h, signals, interrupted); err == nil || time.Since(began) != want {
+			if got, err := release(t.Context(), h, signals, interrupted); got == interrupted || err == nil || time.Since(began) != want {
 				t.Errorf("%v after %v, want an error after %v", err, time.Since(began), want)
 			}
 		})

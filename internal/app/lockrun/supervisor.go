@@ -10,94 +10,152 @@ import (
 	"kahuna/client"
 )
 
-// command is the supervisor's view of the process.
-type command interface {
+const (
+	// noticeDelay is how long the rest of a cancelled job may outlive the command before the user is told.
+	noticeDelay = 5 * time.Second
+	// repeatWindow is the time within which a repeated terminating signal is dropped, because it would end the
+	// cleanup that the first has started. timeout(1) and systemd cause such copies.
+	repeatWindow = 200 * time.Millisecond
+)
+
+// job is the supervisor's view of a process.
+type job interface {
 	signal(syscall.Signal)
-	terminate()           // sends SIGTERM to it and its descendants
-	kill()                // kills it and its descendants, even after it has exited
-	end() <-chan struct{} // closed when it has exited
+	broadcast(s syscall.Signal, delivered bool)
+	terminateBackground()
+	kill()
+	exit() <-chan struct{} // closed when the command has exited
+	end() <-chan struct{}  // closed when the whole job has exited
+	signaled() bool
+	remaining() []int
 }
 
-// supervisor watches a command and its locks until the command exits.
+// supervisor decides, in the guardian, which signals a job gets and when it has ended.
 type supervisor struct {
-	o         Options
-	noun      string // "lock" or "lease"
-	p         command
-	typed     func() bool      // whether the terminal signals the command directly
-	ends      time.Time        // lease expiry
-	renewed   <-chan time.Time // new expiry times
-	taken     chan error       // a lock was lost
-	lost      error            // why the lock was lost, or nil
-	graceEnds time.Time        // zero before SIGTERM
-	termAt    *time.Timer
-	killAt    *time.Timer
+	spec        jobSpec
+	p           job
+	send        func(any)      // to the holder
+	ends        time.Time      // lease expiry
+	lost        string         // why the lock was lost, or ""
+	cancelled   syscall.Signal // the last terminating signal that the job got, or 0
+	cancelledAt time.Time      // when it got that signal
+	graceEnds   time.Time      // zero before a loss
+	termAt      *time.Timer
+	killAt      *time.Timer
+	noticeAt    <-chan time.Time
 }
 
-func newSupervisor(o Options, noun string, ends time.Time, p command, typed func() bool) *supervisor {
-	w := &supervisor{o: o, noun: noun, p: p, typed: typed, ends: ends, taken: make(chan error, 1)}
+func newSupervisor(spec jobSpec, p job, send func(any)) *supervisor {
+	w := &supervisor{spec: spec, p: p, send: send, ends: spec.Expiry.time()}
 	w.termAt, w.killAt = time.NewTimer(w.untilTerm()), time.NewTimer(w.untilKill())
 	return w
 }
 
-// notRenewed returns the error for a renewal that no server confirmed in time.
-func (w *supervisor) notRenewed() error {
-	return fmt.Errorf("the %s could not be renewed in time", w.noun)
+// notRenewed returns the reason for a loss if no server has confirmed a renewal in time.
+func (w *supervisor) notRenewed() string {
+	return fmt.Sprintf("the %s could not be renewed in time", w.spec.Noun)
 }
 
-// untilKill returns the time until the command must be killed. Killing takes a moment.
+// untilKill returns the time until the job must be killed. Killing takes a moment.
 func (w *supervisor) untilKill() time.Duration {
-	return time.Until(w.ends) - client.Margin(w.o.TTL)
+	return time.Until(w.ends) - client.Margin(w.spec.TTL)
 }
 
-// untilTerm returns the time until the command must get SIGTERM to have its full grace period.
+// untilTerm returns the time until the job must get SIGTERM to have its full grace period.
 func (w *supervisor) untilTerm() time.Duration {
-	if w.o.OnLost != Term {
+	if w.spec.OnLost != Term {
 		return w.untilKill()
 	}
-	return w.untilKill() - w.o.Grace
+	return w.untilKill() - w.spec.Grace
 }
 
-// watch returns when the command has exited.
-func (w *supervisor) watch(signals <-chan os.Signal) {
+// watch returns true when the job has ended, or the command has exited normally. It returns false if the holder has died.
+// signals are the guardian's own, as from a script's `kill $PPID`.
+func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	defer w.termAt.Stop()
 	defer w.killAt.Stop()
+	exit := w.p.exit()
 	for {
 		select {
 		case <-w.p.end():
-			w.killIfStopping()
-			return
-		case ends := <-w.renewed:
-			w.renew(ends)
-		case err := <-w.taken:
-			w.lose(err)
+			return true
+		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.
+			exit = nil
+			w.send(report{Kind: reportExited})
+		case e, alive := <-events:
+			if !alive {
+				w.holderDied()
+				return false
+			}
+			if w.handle(e) {
+				return true
+			}
+		case s := <-signals:
+			// Until the guardian has its own session, it gets the keyboard's signals together with the holder.
+			if !w.spec.Terminal || !slices.Contains(keys, s) {
+				w.pass(s.(syscall.Signal), false)
+			}
 		case <-w.termAt.C:
 			w.lose(w.notRenewed())
 		case <-w.killAt.C:
 			w.lose(w.notRenewed())
-			w.killIfStopping()
-		case s := <-signals:
-			w.pass(s.(syscall.Signal))
+			if w.stopping() {
+				w.p.kill()
+			}
+		case <-w.noticeAt:
+			w.logf("the command has exited; keeping the %s until its remaining processes %v have ended", w.spec.Noun, w.p.remaining())
 		}
 	}
 }
 
-// stopping reports whether the command must end because the lock was lost.
-func (w *supervisor) stopping() bool { return w.lost != nil && w.o.OnLost != Continue }
+// handle applies an event, and reports whether the job needs no more supervision.
+func (w *supervisor) handle(e event) (done bool) {
+	switch e.Kind {
+	case eventRenewed:
+		w.renew(e.Expiry.time())
+	case eventLost:
+		w.lose(e.Reason)
+	case eventSignal:
+		w.pass(e.Signal, e.Delivered)
+	case eventForwarded:
+		return w.commandExited()
+	}
+	return false
+}
 
-// killIfStopping kills a command that must end, or the descendants that it has left. Those of a command
-// that exited on its own are left running.
-func (w *supervisor) killIfStopping() {
-	if w.stopping() {
+// commandExited reports whether the exit was a normal one. The processes that it leaves behind are then no part of the job.
+func (w *supervisor) commandExited() (normal bool) {
+	switch {
+	case w.stopping():
+		return false
+	case w.cancelled == 0 && !w.p.signaled():
+		return true
+	case w.cancelled == 0: // The command alone was killed.
+		w.cancel(syscall.SIGTERM, false)
+	case slices.Contains(keys, os.Signal(w.cancelled)):
+		w.p.terminateBackground()
+	}
+	w.noticeAt = time.After(noticeDelay)
+	return false
+}
+
+// holderDied kills the job without a grace period, because a holder that restarts with the same owner gets the lock at once.
+func (w *supervisor) holderDied() {
+	if w.spec.OnLost != Continue {
 		w.p.kill()
+		<-w.p.end()
 	}
 }
+
+// stopping reports whether the job must end because the lock was lost.
+func (w *supervisor) stopping() bool { return w.lost != "" && w.spec.OnLost != Continue }
 
 // renew records a new lease expiry, which a suspend of the machine can have made earlier. It can shorten a
 // termination in progress, but does not cancel it.
 func (w *supervisor) renew(ends time.Time) {
 	w.ends = ends
 	switch {
-	case w.lost == nil:
+	case w.lost == "":
 		w.termAt.Reset(w.untilTerm())
 		w.killAt.Reset(w.untilKill())
 	case !w.graceEnds.IsZero():
@@ -106,38 +164,52 @@ func (w *supervisor) renew(ends time.Time) {
 }
 
 // lose applies the OnLost policy. The grace period starts now but never extends beyond the lease.
-func (w *supervisor) lose(why error) {
-	if w.lost != nil {
+func (w *supervisor) lose(why string) {
+	if w.lost != "" {
 		return
 	}
 	w.lost = why
 	w.termAt.Stop()
 	left := w.untilKill()
 	switch {
-	case w.o.OnLost == Continue:
+	case w.spec.OnLost == Continue:
 		w.killAt.Stop()
-		w.logf("%v; the command continues without the %s", why, w.noun)
-	case w.o.OnLost == Kill || left <= 0:
+		w.logf("%s; the command continues without the %s", why, w.spec.Noun)
+	case w.spec.OnLost == Kill || left <= 0:
 		w.p.kill()
 	default:
-		w.logf("%v; stopping the command", why)
-		w.graceEnds = time.Now().Add(min(left, w.o.Grace))
+		w.graceEnds = time.Now().Add(min(left, w.spec.Grace))
 		w.killAt.Reset(time.Until(w.graceEnds))
-		w.p.terminate()
+		if !w.gotWithin(syscall.SIGTERM, w.spec.Grace) { // Otherwise it is already cleaning up.
+			w.cancel(syscall.SIGTERM, false)
+		}
+		w.logf("%s; stopping the command", why)
 	}
 }
 
-// pass forwards a signal to the command.
-func (w *supervisor) pass(s syscall.Signal) {
+// pass forwards a signal to the job.
+func (w *supervisor) pass(s syscall.Signal, delivered bool) {
 	switch {
-	case s == syscall.SIGTSTP:
-		w.p.signal(s)
-		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	case s == syscall.SIGCONT:
 		w.resume()
-	case !slices.Contains(keys, os.Signal(s)) || !w.typed():
+	case s == syscall.SIGTERM && w.stopping(): // It has got one. In an outage, an outer holder sends another.
+	case s != syscall.SIGHUP && w.gotWithin(s, repeatWindow): // Each SIGHUP may ask for a reload.
+	case slices.Contains(ending, os.Signal(s)):
+		w.cancel(s, delivered)
+	default:
 		w.p.signal(s)
 	}
+}
+
+// cancel sends a terminating signal to the whole job.
+func (w *supervisor) cancel(s syscall.Signal, delivered bool) {
+	w.p.broadcast(s, delivered)
+	w.cancelled, w.cancelledAt = s, time.Now()
+}
+
+// gotWithin reports whether the job's last terminating signal was s, at most d ago.
+func (w *supervisor) gotWithin(s syscall.Signal, d time.Duration) bool {
+	return w.cancelled == s && time.Since(w.cancelledAt) <= d
 }
 
 // resume continues the command after a stop, unless its locks have expired meanwhile.
@@ -151,5 +223,5 @@ func (w *supervisor) resume() {
 }
 
 func (w *supervisor) logf(format string, args ...any) {
-	fmt.Fprintf(w.o.Log, "kahuna: "+format+"\n", args...)
+	w.send(report{Kind: reportMessage, Text: fmt.Sprintf(format, args...)})
 }

@@ -2,8 +2,6 @@ package lockrun
 
 import (
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -11,184 +9,129 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"kahuna/client"
 )
 
-// recorder is a command that records each action and its time in seconds.
+// recorder is a job that records each action and its time in seconds.
 type recorder struct {
-	began   time.Time
-	ended   chan struct{}
-	dies    bool // exits immediately on SIGTERM
-	events  []string
-	renewed chan time.Time // the supervisor's source of new expiry times
+	began         time.Time
+	exited, ended chan struct{}
+	finish        func() // closes ended
+	crashed       bool   // a signal has ended the command
+	events        chan event
+	actions       []string
 }
 
 func (r *recorder) note(what string) {
-	r.events = append(r.events, fmt.Sprintf("%s@%g", what, time.Since(r.began).Seconds()))
+	r.actions = append(r.actions, fmt.Sprintf("%s@%g", what, time.Since(r.began).Seconds()))
 }
 
-func (r *recorder) signal(s syscall.Signal) { r.note(s.String()) }
-func (r *recorder) end() <-chan struct{}    { return r.ended }
+func (r *recorder) signal(s syscall.Signal)            { r.note("command:" + s.String()) }
+func (r *recorder) broadcast(s syscall.Signal, _ bool) { r.note(s.String()) }
+func (r *recorder) terminateBackground()               { r.note("background") }
+func (r *recorder) exit() <-chan struct{}              { return r.exited }
+func (r *recorder) end() <-chan struct{}               { return r.ended }
+func (r *recorder) signaled() bool                     { return r.crashed }
+func (r *recorder) remaining() []int                   { r.note("notice"); return nil }
+func (r *recorder) kill()                              { r.note("kill"); r.finish() }
 
-func (r *recorder) terminate() {
-	if r.note("term"); r.dies {
-		close(r.ended)
+// send acts as the holder.
+func (r *recorder) send(message any) {
+	if message.(report).Kind == reportExited {
+		r.events <- event{Kind: eventForwarded}
 	}
 }
 
-func (r *recorder) kill() {
-	r.note("kill")
-	select {
-	case <-r.ended:
-	default:
-		close(r.ended)
-	}
-}
-
-// supervise supervises a command with a 15 s lease and a 5 s grace period while events happen. It
-// returns the recorded actions.
-func supervise(t *testing.T, o Options, dies bool, events func(w *supervisor, r *recorder, signals chan<- os.Signal)) (done string, w *supervisor) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{began: time.Now(), ended: make(chan struct{}), dies: dies}
-		if o.TTL, o.Log = 15*time.Second, io.Discard; o.Grace == 0 {
-			o.Grace = 5 * time.Second
+// play makes the steps of a script happen. Each has the form WHAT@SECONDS.
+func (r *recorder) play(script string, ttl time.Duration) {
+	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT}
+	for step := range strings.FieldsSeq(script) {
+		what, at, _ := strings.Cut(step, "@")
+		after, _ := time.ParseDuration(at + "s")
+		time.Sleep(time.Until(r.began.Add(after)))
+		switch what {
+		case "renew":
+			r.events <- event{Kind: eventRenewed, Expiry: instantOf(time.Now().Add(ttl))}
+		case "suspend":
+			r.events <- event{Kind: eventRenewed, Expiry: instantOf(time.Now().Add(-time.Hour))}
+		case "lose":
+			r.events <- event{Kind: eventLost, Reason: "broken"}
+		case "exit", "crash":
+			r.crashed = what == "crash"
+			close(r.exited)
+		case "end":
+			r.finish()
+		case "holder-dies":
+			close(r.events)
+		default:
+			r.events <- event{Kind: eventSignal, Signal: signals[what]}
 		}
-		w = newSupervisor(o, "lock", time.Now().Add(o.TTL), r, func() bool { return false })
-		r.renewed = make(chan time.Time)
-		w.renewed = r.renewed
-		signals := make(chan os.Signal, 10)
-		var happening sync.WaitGroup
-		happening.Go(func() { events(w, r, signals) })
-		w.watch(signals)
-		happening.Wait()
-		done = strings.Join(slices.Compact(r.events), " ")
-	})
-	return done, w
+	}
 }
 
-// A command whose lease is not renewed is killed one second before the lease expires.
-func TestSupervisorEndsCommandInTime(t *testing.T) {
-	tests := map[string]struct {
-		onLost OnLost
-		dies   bool
-		want   string
+// supervised returns a supervisor with the default TTL and grace period, for a test in virtual time.
+func supervised(t *testing.T, onLost OnLost) (*supervisor, *recorder) {
+	r := &recorder{began: time.Now(), exited: make(chan struct{}), ended: make(chan struct{}), events: make(chan event, 10)}
+	r.finish = sync.OnceFunc(func() { close(r.ended) })
+	shared := monotonic
+	t.Cleanup(func() { monotonic = shared })
+	monotonic = func() instant { return instant(time.Since(r.began)) }
+	spec := jobSpec{Noun: "lock", TTL: TTLDefault, Grace: GraceDefault, OnLost: onLost, Expiry: instant(TTLDefault)}
+	return newSupervisor(spec, r, r.send), r
+}
+
+func TestSupervisor(t *testing.T) {
+	for name, x := range map[string]struct {
+		onLost       OnLost
+		script, want string
 	}{
-		"stubborn": {Term, false, "term@9 kill@14"},
-		"obeys":    {Term, true, "term@9 kill@9"}, // the second kill is for its descendants
-		"kill":     {Kill, false, "kill@14"},
-	}
-	for name, x := range tests {
-		t.Run(name, func(t *testing.T) {
-			done, w := supervise(t, Options{OnLost: x.onLost}, x.dies, func(*supervisor, *recorder, chan<- os.Signal) {})
-			if done != x.want || w.lost == nil {
-				t.Errorf("%s, lost %v; want %s", done, w.lost, x.want)
+		"no renewal":               {Term, "", "terminated@24 kill@29 lost@29"},
+		"no renewal, job obeys":    {Term, "end@25", "terminated@24 lost@25"},
+		"no renewal, kill":         {Kill, "", "kill@29 lost@29"},
+		"no renewal, continue":     {Continue, "end@99", "lost@99"},
+		"renewals within 14 s":     {Term, "renew@23.9 renew@47 end@70", "done@70"},
+		"late renewal":             {Term, "renew@24.1", "terminated@24 kill@29 lost@29"},
+		"loss":                     {Term, "lose@2", "terminated@2 kill@7 lost@7"},
+		"loss, kill":               {Kill, "lose@2", "kill@2 lost@2"},
+		"loss, continue":           {Continue, "lose@2 exit@60", "lost@60"},
+		"grace outlasts the shell": {Term, "lose@2 crash@3", "terminated@2 kill@7 lost@7"},
+		"suspend":                  {Term, "suspend@2", "kill@2 lost@2"},
+		"suspend during the grace": {Term, "lose@1 suspend@2", "terminated@1 kill@2 lost@2"},
+		"normal exit":              {Term, "usr1@1 cont@1 exit@2", "command:user defined signal 1@1 command:continued@1 done@2"},
+		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 done@6.9"},
+		"long cleanup":             {Term, "term@1 crash@2 renew@20 end@40", "terminated@1 notice@7 done@40"},
+		"interrupted":              {Term, "int@1 crash@2 end@3", "interrupt@1 background@2 done@3"},
+		"command alone killed":     {Term, "crash@2 end@3", "terminated@2 done@3"},
+		"loss during a cleanup":    {Term, "term@1 lose@6", "terminated@1 kill@11 lost@11"},
+		"loss long after a signal": {Term, "term@1 lose@7", "terminated@1 terminated@7 kill@12 lost@12"},
+		"signal during the grace":  {Term, "lose@1 term@2", "terminated@1 kill@6 lost@6"},
+		"repeated signal":          {Term, "term@1 term@1.2 term@1.25 end@2", "terminated@1 terminated@1.25 done@2"},
+		"repeated reload":          {Term, "hup@1 hup@1.125 end@2", "hangup@1 hangup@1.125 done@2"},
+		"holder dies":              {Term, "holder-dies@2", "kill@2 done@2"},
+		"holder dies, continue":    {Continue, "holder-dies@2", "done@2"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, r := supervised(t, x.onLost)
+			var playing sync.WaitGroup
+			defer playing.Wait()
+			playing.Go(func() { r.play(x.script, w.spec.TTL) })
+			w.watch(r.events, nil)
+			r.note(map[bool]string{true: "done", false: "lost"}[w.lost == ""])
+			if got := strings.Join(slices.Compact(r.actions), " "); got != x.want {
+				t.Errorf("%s: %s; want %s", name, got, x.want)
 			}
 		})
-	}
-}
-
-func TestSupervisorRenewed(t *testing.T) {
-	done, w := supervise(t, Options{OnLost: Term}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
-		for range 10 {
-			time.Sleep(8 * time.Second)
-			r.renewed <- time.Now().Add(15 * time.Second)
-		}
-		close(r.ended)
-	})
-	if done != "" || w.lost != nil {
-		t.Errorf("%s, lost %v", done, w.lost)
-	}
-	// a late renewal does not cancel the termination
-	done, _ = supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
-		time.Sleep(10 * time.Second)
-		r.renewed <- time.Now().Add(15 * time.Second)
-	})
-	if !strings.HasPrefix(done, "term@9 kill@14") {
-		t.Error(done)
-	}
-}
-
-// When the lock is lost, the grace period starts at that moment.
-func TestSupervisorTaken(t *testing.T) {
-	taken := func(w *supervisor, r *recorder, _ chan<- os.Signal) {
-		time.Sleep(2 * time.Second)
-		w.taken <- client.ErrLost
-		time.Sleep(time.Minute)
-		select {
-		case <-r.ended:
-		default:
-			close(r.ended)
-		}
-	}
-	for onLost, want := range map[OnLost]string{Term: "term@2 kill@7", Kill: "kill@2", Continue: ""} {
-		if done, w := supervise(t, Options{OnLost: onLost}, false, taken); done != want || w.lost != client.ErrLost {
-			t.Errorf("%s: %s, lost %v; want %s", onLost, done, w.lost, want)
-		}
-	}
-}
-
-func TestSupervisorContinues(t *testing.T) {
-	done, w := supervise(t, Options{OnLost: Continue}, true, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
-		time.Sleep(time.Hour)
-		close(r.ended)
-	})
-	if done != "" || fmt.Sprint(w.lost) != "the lock could not be renewed in time" {
-		t.Errorf("%s, lost %v", done, w.lost)
-	}
-}
-
-func TestSupervisorPassesSignals(t *testing.T) {
-	all := []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGCONT}
-	pass := func(w *supervisor, r *recorder, signals chan<- os.Signal) {
-		for _, s := range all {
-			signals <- s
-		}
-		time.Sleep(time.Second)
-		close(r.ended)
-	}
-	done, _ := supervise(t, Options{OnLost: Term}, false, pass)
-	if want := "hangup@0 interrupt@0 terminated@0 user defined signal 1@0 continued@0"; done != want {
-		t.Error(done)
-	}
-	done, _ = supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, signals chan<- os.Signal) {
-		w.typed = func() bool { return true }
-		pass(w, r, signals)
-	})
-	if want := "hangup@0 terminated@0 user defined signal 1@0 continued@0"; done != want {
-		t.Errorf("on a terminal: %s", done)
 	}
 }
 
 // A command that was stopped for longer than its lease is killed, not continued.
 func TestSupervisorResume(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for stopped, want := range map[time.Duration]string{5 * time.Second: "continued@5", 20 * time.Second: "kill@20"} {
-			r := &recorder{began: time.Now(), ended: make(chan struct{})}
-			o := Options{TTL: 15 * time.Second, Grace: 5 * time.Second, OnLost: Term, Log: io.Discard}
-			w := newSupervisor(o, "lock", time.Now().Add(15*time.Second), r, func() bool { return false })
+	for stopped, want := range map[time.Duration]string{5 * time.Second: "command:continued@5", 40 * time.Second: "kill@40"} {
+		synctest.Test(t, func(t *testing.T) {
+			w, r := supervised(t, Term)
 			time.Sleep(stopped)
-			if w.resume(); !slices.Equal(r.events, []string{want}) {
-				t.Errorf("after %v: %v, want %s", stopped, r.events, want)
+			if w.resume(); !slices.Equal(r.actions, []string{want}) {
+				t.Errorf("after %v: %v, want %s", stopped, r.actions, want)
 			}
-		}
-	})
-}
-
-// A suspend of the machine makes the expiry earlier. A command whose lease has ended gets no grace period.
-func TestSupervisorAfterSuspend(t *testing.T) {
-	for lostFirst, want := range map[bool]string{false: "kill@2", true: "term@1 kill@2"} {
-		done, _ := supervise(t, Options{OnLost: Term}, false, func(w *supervisor, r *recorder, _ chan<- os.Signal) {
-			time.Sleep(time.Second)
-			if lostFirst {
-				w.taken <- client.ErrLost
-			}
-			time.Sleep(time.Second)
-			r.renewed <- time.Now().Add(-time.Hour)
 		})
-		if done != want {
-			t.Errorf("%s; want %s", done, want)
-		}
 	}
 }

@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
+)
+
+// errHoldEnded is the error of a fenced write that has found a hold missing.
+var errHoldEnded = errors.New("a hold has ended")
+
+// fences returns the holds that --if-held requires, or nil without that flag.
+func (c *session) fences() ([]lockrun.Hold, error) {
+	if !c.Bool("if-held") {
+		return nil, nil
+	}
+	holds, err := lockrun.Surrounding(c.getenv, c.options.DB)
+	if err != nil {
+		return nil, usage(fmt.Errorf("--if-held: %w; leave the variables of kahuna lock unchanged", err))
+	}
+	if len(holds) == 0 {
+		return nil, usage(errors.New("--if-held needs a surrounding lock; run this command under kahuna lock"))
+	}
+	for _, h := range holds {
+		if h.DB != c.options.DB {
+			return nil, usage(fmt.Errorf("--if-held: lock %q is in database %d, and the key in database %d; use the same --db for both", h.Name, h.DB, c.options.DB))
+		}
+	}
+	return holds, nil
+}
+
+// writeFenced sends a KSET or KDEL that takes effect only if all holds exist at its commit. It returns the
+// integer reply, or 0 if nothing was changed. IFHELD takes one lock, so a transaction reads the others.
+func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, error) {
+	if len(holds) > 0 {
+		write = append(write, "IFHELD", holds[0].Name, fmt.Sprint(holds[0].Token))
+	}
+	if len(holds) <= 1 {
+		reply, err := c.call(false, write...)
+		return reply.Int, err
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
+	defer cancel()
+	pool := client.NewPool(c.options)
+	defer pool.Close()
+	var reply client.Reply
+	err := pool.Txn(ctx, func(tx *client.Tx) (err error) {
+		if err = checkHolds(ctx, tx, holds[1:]); err == nil {
+			reply, err = tx.Do(ctx, write...)
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, errHoldEnded):
+		return 0, nil
+	case errors.Is(err, context.DeadlineExceeded) && !client.Uncertain(err):
+		return 0, exit.With(exit.Unavailable, err)
+	}
+	return reply.Int, clientFailure(hintTLS(&c.options, err))
+}
+
+// checkHolds returns errHoldEnded unless all holds exist.
+func checkHolds(ctx context.Context, tx *client.Tx, holds []lockrun.Hold) error {
+	for _, h := range holds {
+		info, err := tx.Do(ctx, "LOCKINFO", h.Name)
+		if err != nil {
+			return err
+		}
+		hasToken := func(holder client.Reply) bool {
+			token := holder.Field("token")
+			return token != nil && token.Int == h.Token
+		}
+		if holders := info.Field("holders"); holders == nil || !slices.ContainsFunc(holders.Parts, hasToken) {
+			return errHoldEnded
+		}
+	}
+	return nil
+}
+
+// unmet returns why a conditional write has changed nothing.
+func unmet(holds []lockrun.Hold) string {
+	if len(holds) > 0 {
+		return "a surrounding lock is no longer held, or another condition failed"
+	}
+	return "the condition failed"
+}

@@ -1,0 +1,69 @@
+package lockrun
+
+import (
+	"encoding/gob"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"kahuna/internal/app/exit"
+)
+
+const (
+	// guardianName is the guardian's name in the process list. `pkill -9 kahuna` must not match it.
+	guardianName = "job-guardian"
+	// helperEnviron is the whole environment of a guardian or a witness, by which an outer guardian recognizes them.
+	helperEnviron = "KAHUNA_LOCK_HELPER=1"
+)
+
+// IsGuardian reports whether Lock or Lease has started this process. The program must then only call Guard.
+func IsGuardian() bool { return len(os.Args) == 2 && slices.Contains(os.Environ(), helperEnviron) }
+
+// Guard runs the job of the parent process, and returns the guardian's exit code.
+func Guard() int {
+	fd, err := strconv.Atoi(os.Args[1])
+	if err != nil {
+		return exit.Usage
+	}
+	setName(guardianName)
+	socket := openSocket(fd)
+	send, decoder := sender(socket), gob.NewDecoder(socket)
+	signals := listen(slices.Concat(ending, informational))
+	send(report{Kind: reportReady})
+	var spec jobSpec
+	if decoder.Decode(&spec) == nil { // Otherwise the holder has given up.
+		status := runJob(spec, receive[event](decoder), signals, send)
+		send(report{Kind: reportDone, Status: status})
+	}
+	return 0
+}
+
+// runJob starts and supervises the job. It returns the holder's exit code.
+func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send func(any)) int {
+	cmd := &exec.Cmd{Path: spec.Path, Args: spec.Args, Env: spec.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+		SysProcAttr: attributes(!spec.Terminal, spec.OnLost == Continue)}
+	p, err := start(cmd)
+	if err != nil {
+		err = cannotRun(err)
+		send(report{Kind: reportMessage, Text: err.Error()})
+		return exit.Code(err)
+	}
+	if spec.Terminal { // The command has inherited the holder's process group, so the guardian can leave it.
+		syscall.Setsid() // fails only for the leader of a group
+	}
+	send(report{Kind: reportStarted, PID: cmd.Process.Pid})
+	w := newSupervisor(spec, p, send)
+	if p.adoptErr != nil {
+		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", p.adoptErr, spec.Noun)
+	}
+	if !w.watch(events, signals) {
+		return exit.Lost
+	}
+	if w.stopping() {
+		w.logf("the command was stopped: %s", w.lost)
+		return exit.Lost
+	}
+	return p.status()
+}

@@ -1,0 +1,207 @@
+package lockrun
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+)
+
+// TestMain also runs the test binary as the programs of the tests' scripts.
+func TestMain(m *testing.M) {
+	switch name := filepath.Base(os.Args[0]); {
+	case IsGuardian():
+		syscall.Exit(Guard()) // With the race detector, os.Exit would sleep for a second.
+	case name == "hold":
+		syscall.Exit(holdMain())
+	case name == "step":
+		stepMain()
+		syscall.Exit(0)
+	}
+	// Children would inherit that these are ignored, as under nohup. They inherit no handler.
+	for _, s := range ending {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
+	os.Exit(m.Run())
+}
+
+// fakeLock is lost when its process gets SIGALRM. After SIGVTALRM, its process stops, and the lock is about to expire.
+type fakeLock struct {
+	ctx     context.Context
+	renewed chan time.Time
+}
+
+func (l fakeLock) Context() context.Context  { return l.ctx }
+func (l fakeLock) Expiry() time.Time         { return time.Now().Add(time.Hour) }
+func (l fakeLock) Renewed() <-chan time.Time { return l.renewed }
+func (l fakeLock) RenewUntilReleased()       {}
+
+// holdMain runs its arguments under a fakeLock. The outermost holder's PID is in $HOLDER.
+func holdMain() int {
+	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGALRM)
+	defer cancel()
+	l := fakeLock{ctx, make(chan time.Time)}
+	stop := listen([]os.Signal{syscall.SIGVTALRM})
+	go func() {
+		<-stop
+		ends := time.Now().Add(time.Second + 200*time.Millisecond)
+		l.renewed <- ends
+		l.renewed <- ends // The holder has now sent the first.
+		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	}()
+	o := Options{TTL: time.Hour, Grace: time.Minute, OnLost: Term, Command: os.Args[1:], Log: os.Stderr,
+		Environ: append([]string{fmt.Sprint("HOLDER=", os.Getpid())}, os.Environ()...)}
+	return exit.Code(run(context.Background(), o, func(context.Context, *client.Pool) (*held, error) {
+		return &held{renewer: l, noun: "lock", ttl: o.TTL, release: func(context.Context) error {
+			_, err := fmt.Println("released")
+			return err
+		}}, nil
+	}))
+}
+
+// stepMain waits for a terminating signal, and then takes a while to clean up. It prints to descriptor 3, which
+// bypasses a pipeline. With the argument "once", it also reports further signals. With "stuck", it never ends.
+func stepMain() {
+	out, signals := os.NewFile(3, "events"), listen([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM})
+	fmt.Fprintln(out, os.Getenv("HOLDER"))
+	s := <-signals
+	mode := strings.Join(os.Args[1:], "")
+	if mode == "stuck" {
+		time.Sleep(2 * time.Minute)
+	}
+	time.Sleep(3 * groupDelay)
+	if mode == "once" && len(signals) > 0 {
+		fmt.Fprintln(out, "again")
+	}
+	fmt.Fprintln(out, s)
+}
+
+// script is a bash script in its own session, which can use the programs hold and step.
+type script struct {
+	*testing.T
+	cmd      *exec.Cmd
+	out      *bufio.Reader // ends when all processes have exited
+	keyboard *os.File
+	holder   int
+}
+
+// newScript prepares a script.
+func newScript(t *testing.T, terminal bool, text string) *script {
+	dir := t.TempDir()
+	s := &script{T: t, cmd: exec.Command("bash", "-c", text)}
+	self, err := os.Executable()
+	s.check(errors.Join(err, os.Symlink(self, dir+"/hold"), os.Symlink(self, dir+"/step")))
+	s.cmd.Dir, s.cmd.Env = dir, []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
+	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: terminal}
+	if terminal {
+		s.keyboard = s.open("/dev/ptmx")
+		s.check(unix.IoctlSetPointerInt(int(s.keyboard.Fd()), unix.TIOCSPTLCK, 0))
+		n, err := unix.IoctlGetInt(int(s.keyboard.Fd()), unix.TIOCGPTN)
+		s.check(err)
+		s.cmd.Stdin = s.open(fmt.Sprint("/dev/pts/", n))
+	}
+	return s
+}
+
+func (s *script) check(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *script) open(path string) *os.File {
+	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY, 0)
+	s.check(err)
+	s.Cleanup(func() { f.Close() })
+	return f
+}
+
+func (s *script) pipe() (out, in *os.File) {
+	out, in, err := os.Pipe()
+	s.check(err)
+	s.Cleanup(func() { out.Close(); in.Close() })
+	return out, in
+}
+
+// start starts the script, and waits until it prints the holder's PID.
+func (s *script) start() *script {
+	s.Helper()
+	out, in := s.pipe()
+	s.cmd.Stdout, s.cmd.ExtraFiles = in, []*os.File{in}
+	s.check(s.cmd.Start())
+	in.Close()
+	s.Cleanup(func() { syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL); s.cmd.Wait() })
+	out.SetReadDeadline(time.Now().Add(30 * time.Second))
+	s.out = bufio.NewReader(out)
+	_, err := fmt.Fscanln(s.out, &s.holder)
+	s.check(err)
+	return s
+}
+
+// await waits for a condition.
+func (s *script) await(what string, condition func() bool) {
+	s.Helper()
+	for limit := time.Now().Add(30 * time.Second); !condition(); time.Sleep(pollInterval) {
+		if time.Now().After(limit) {
+			s.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// guardian returns the guardian's PID, once that process has its own session.
+func (s *script) guardian() (pid int) {
+	s.await("the guardian", func() bool {
+		for _, r := range children()[s.holder] {
+			if r.group == r.pid && isHelper(r) {
+				pid = r.pid
+			}
+		}
+		return pid != 0
+	})
+	return pid
+}
+
+// state returns the letter for the state of a process, or "" if it does not exist.
+func state(pid int) string {
+	if fields := stat(strconv.Itoa(pid)); len(fields) > 0 {
+		return string(fields[0])
+	}
+	return ""
+}
+
+// ends waits until all processes have exited, and checks the words that they have printed.
+func (s *script) ends(want string) {
+	s.Helper()
+	var rest strings.Builder
+	_, err := s.out.WriteTo(&rest)
+	if got := strings.Join(strings.Fields(rest.String()), " "); got != want || err != nil {
+		s.Errorf("printed %q, want %q; error %v", got, want, err)
+	}
+}
+
+// eachMode runs a test with and without a terminal.
+func eachMode(t *testing.T, name string, test func(t *testing.T, terminal bool)) {
+	for mode, terminal := range map[string]bool{"terminal": true, "no terminal": false} {
+		t.Run(name+", "+mode, func(t *testing.T) {
+			t.Parallel()
+			test(t, terminal)
+		})
+	}
+}

@@ -1,0 +1,196 @@
+package lockrun
+
+import (
+	"context"
+	"encoding/gob"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"kahuna/internal/app/exit"
+)
+
+// groupDelay is how long the holder waits on a terminal to see whether a signal also goes to its process group.
+// timeout(1) signals its child first, and then the group.
+const groupDelay = 50 * time.Millisecond
+
+// holder is the side of a job in the process that holds the lock.
+type holder struct {
+	terminal bool
+	signals  <-chan os.Signal
+	log      *messageLog
+	send     func(any) // to the guardian
+	witness  *witness  // nil without a terminal or a shell
+	// interrupted is set once SIGINT has arrived.
+	interrupted bool
+}
+
+// runJob has a guardian run the job while h is renewed. It returns the exit code when h can be released.
+func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
+	guardian, socket, err := startGuardian(j.terminal)
+	if err != nil {
+		return 0, exit.With(exit.CannotRun, fmt.Errorf("cannot start the process that guards the command: %w", err))
+	}
+	j.send = sender(socket)
+	j.groupSignals() // starts the first witness
+	defer func() {
+		if slices.Contains(j.witness.stop(), syscall.SIGINT) {
+			j.interrupted = true
+		}
+		socket.Close()
+		<-guardian.exited
+	}()
+	reports := receive[report](gob.NewDecoder(socket))
+	<-reports // reportReady
+	if s := j.earlySignal(); s != 0 {
+		j.interrupted = s == syscall.SIGINT
+		return 128 + int(s), nil
+	}
+	h.RenewUntilReleased() // the job may outlive the context, with Continue
+	spec.Expiry = instantOf(h.Expiry())
+	j.send(spec)
+	return j.serve(h, guardian, reports), nil
+}
+
+// startGuardian starts this program again, and returns the socket that connects the two.
+func startGuardian(terminal bool) (*process, *os.File, error) {
+	path, err := executable()
+	if err != nil {
+		return nil, nil, err
+	}
+	ours, theirs, err := socketPair()
+	if err != nil {
+		return nil, nil, err
+	}
+	defer theirs.Close()
+	p, err := start(&exec.Cmd{Path: path, Args: []string{guardianName, fmt.Sprint(theirs.Fd())}, Env: []string{helperEnviron},
+		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: !terminal}})
+	if err != nil {
+		ours.Close()
+		return nil, nil, err
+	}
+	return p, ours, nil
+}
+
+// earlySignal returns a terminating signal that has arrived before the start of the command, or 0.
+func (j *holder) earlySignal() syscall.Signal {
+	for len(j.signals) > 0 {
+		if s := <-j.signals; slices.Contains(ending, s) {
+			return s.(syscall.Signal)
+		}
+	}
+	return 0
+}
+
+// serve exchanges messages with the guardian until the job has ended, and returns the exit code.
+func (j *holder) serve(h *held, guardian *process, reports <-chan report) int {
+	done := make(chan struct{})
+	defer close(done)
+	go j.sendRenewals(h, guardian, done)
+	command := 0 // its PID while it runs
+	for {
+		select {
+		case s := <-j.signals:
+			j.forward(s.(syscall.Signal))
+		case r, alive := <-reports:
+			switch {
+			case !alive:
+				return j.killUnguarded(guardian, command)
+			case r.Kind == reportStarted:
+				command = r.PID
+			case r.Kind == reportMessage:
+				j.log.print(r.Text)
+			case r.Kind == reportExited:
+				command = 0
+				j.forwardMerged(nil)
+				j.send(event{Kind: eventForwarded})
+			case r.Kind == reportDone:
+				return r.Status
+			}
+		}
+	}
+}
+
+// sendRenewals tells the guardian of each renewal and of a loss, until done is closed.
+func (j *holder) sendRenewals(h *held, guardian *process, done <-chan struct{}) {
+	lost := h.Context().Done()
+	for {
+		select {
+		case ends := <-h.Renewed():
+			j.send(event{Kind: eventRenewed, Expiry: instantOf(ends)})
+		case <-lost:
+			lost = nil
+			guardian.signal(syscall.SIGCONT) // Someone may have stopped it.
+			j.send(event{Kind: eventLost, Reason: context.Cause(h.Context()).Error()})
+		case <-done:
+			return
+		}
+	}
+}
+
+// killUnguarded kills the job of a guardian that has died, and returns the exit code.
+func (j *holder) killUnguarded(guardian *process, command int) int {
+	if command != 0 { // Without a process table, this is all that can be found.
+		syscall.Kill(-command, syscall.SIGKILL)
+		syscall.Kill(command, syscall.SIGKILL)
+	}
+	<-guardian.exited
+	for guardian.kill(); len(guardian.remaining()) > 0; guardian.kill() {
+		time.Sleep(pollInterval)
+	}
+	j.log.print(fmt.Sprintf("the command was killed, because its parent process %s ended with status %d", guardianName, guardian.status()))
+	return max(guardian.status(), exit.Lost)
+}
+
+// forward sends a signal to the guardian.
+func (j *holder) forward(s syscall.Signal) {
+	if slices.Contains(ending, os.Signal(s)) {
+		j.forwardMerged([]syscall.Signal{s})
+		return
+	}
+	j.send(event{Kind: eventSignal, Signal: s})
+	if s == syscall.SIGTSTP {
+		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	}
+}
+
+// forwardMerged sends the terminating signals of received, and those that are pending, once each.
+func (j *holder) forwardMerged(received []syscall.Signal) {
+	delivered := j.groupSignals()
+	if len(received)+len(delivered)+len(j.signals) == 0 {
+		return
+	}
+	if j.terminal {
+		time.Sleep(groupDelay)
+		delivered = append(delivered, j.groupSignals()...)
+	}
+	received = append(received, delivered...)
+	for range len(j.signals) {
+		if s := <-j.signals; slices.Contains(ending, s) {
+			received = append(received, s.(syscall.Signal))
+		} else {
+			j.forward(s.(syscall.Signal))
+		}
+	}
+	if j.terminal && j.witness == nil { // These most likely come from the keyboard.
+		delivered = append(delivered, syscall.SIGINT, syscall.SIGQUIT)
+	}
+	slices.Sort(received)
+	for _, s := range slices.Compact(received) {
+		j.interrupted = j.interrupted || s == syscall.SIGINT
+		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s)})
+	}
+}
+
+// groupSignals returns the terminating signals that the process group on a terminal has received since the last call.
+func (j *holder) groupSignals() []syscall.Signal {
+	if !j.terminal {
+		return nil
+	}
+	previous := j.witness
+	j.witness = startWitness()
+	return previous.stop()
+}
