@@ -46,6 +46,9 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
 	defer cancel()
+	if _, err := c.read(); err != nil { // Unlike a pool, this gives up early if no server accepts a connection.
+		return 0, err
+	}
 	pool := client.NewPool(c.options)
 	defer pool.Close()
 	var reply client.Reply

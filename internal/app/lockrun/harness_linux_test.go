@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -176,14 +175,6 @@ func (s *script) guardian() (pid int) {
 		return pid != 0
 	})
 	return pid
-}
-
-// state returns the letter for the state of a process, or "" if it does not exist.
-func state(pid int) string {
-	if fields := stat(strconv.Itoa(pid)); len(fields) > 0 {
-		return string(fields[0])
-	}
-	return ""
 }
 
 // ends waits until all processes have exited, and checks the words that they have printed.

@@ -13,10 +13,10 @@ import (
 // jobs are scripts with one step that needs time to clean up.
 var jobs = map[string]string{
 	"sh":          `hold sh -c 'step once; echo next'`,
-	"pipeline":    `hold bash -c 'sleep 100 | step once | cat; echo next'`,
+	"pipeline":    `hold bash -c 'sleep 100 | cat | step once; echo next'`,
 	"timeout":     `hold sh -c 'timeout 100 step; echo next'`,
 	"job control": `hold bash -c 'set -m; step once & wait; echo next'`,
-	"orphan":      `hold sh -c 'setsid -f step once; sleep 100; echo next'`,
+	"orphan":      `hold sh -c 'sleep 100 & setsid -f step once; wait; echo next'`,
 	"nested":      `hold sh -c 'hold sh -c "step once; echo next" >/dev/null; echo next'`,
 }
 
@@ -114,7 +114,7 @@ func TestStoppedGuardian(t *testing.T) {
 
 func TestCtrlC(t *testing.T) {
 	for name, x := range map[string]struct{ job, want string }{
-		"background":  {`hold sh -c 'step once & :; exec sleep 100'`, "terminated released"},
+		"background":  {`hold sh -c 'trap "exit 130" INT; step once & wait'`, "terminated released"},
 		"other group": {`hold sh -c 'setsid -f step once; exec sleep 100'`, "interrupt released"},
 		"nested":      {`hold hold sh -c 'trap "exit 130" INT; step once'`, "interrupt released released"},
 		"handled":     {`hold step once`, "interrupt released caller 0"},

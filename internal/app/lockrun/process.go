@@ -9,8 +9,13 @@ import (
 	"time"
 )
 
-// pollInterval is the time between two checks for the end of processes that are not children.
-const pollInterval = 20 * time.Millisecond
+const (
+	// pollInterval is the time between two checks for the end of processes that are not children.
+	pollInterval = 20 * time.Millisecond
+	// stopTimeout bounds a broadcast's wait for processes to stop. A child that is forked later misses the
+	// signal, but remains part of the job.
+	stopTimeout = 40 * time.Millisecond
+)
 
 // process is a running command and its descendants.
 //
@@ -104,14 +109,15 @@ func (p *process) broadcast(s syscall.Signal, delivered bool) {
 		p.signal(syscall.SIGSTOP)
 		defer p.signal(syscall.SIGCONT)
 	}
-	var groups []int
+	deadline := time.Now().Add(stopTimeout)
 	members := p.visit(isHelper, func(r descendant) bool {
-		return r.group == p.sharedGroup && !delivered && r.signal(syscall.SIGSTOP) != syscall.EPERM
+		return r.group == p.sharedGroup && !delivered && r.stop(deadline) != syscall.EPERM
 	})
 	if len(members) == 0 && (p.cmd.SysProcAttr.Setpgid || !delivered) { // There may be no process table.
 		p.signal(s)
 		p.signal(syscall.SIGCONT)
 	}
+	var groups []int
 	for _, r := range members {
 		switch {
 		case r.group != p.sharedGroup && r.group > 1: // kill(2) gives 0 and -1 other meanings.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -56,6 +57,15 @@ func (r descendant) signal(s syscall.Signal) error {
 		return syscall.ESRCH
 	}
 	return syscall.Kill(r.pid, s)
+}
+
+// stop sends SIGSTOP, and waits until a fork in progress has completed or the deadline has passed.
+func (r descendant) stop(deadline time.Time) error {
+	err := r.signal(syscall.SIGSTOP)
+	for err == nil && state(r.pid) == "R" && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
+	}
+	return err
 }
 
 // tree is the set of this process's descendants, except those that it inherited through exec.
@@ -126,6 +136,14 @@ func stat(pid string) [][]byte {
 		return nil
 	}
 	return bytes.Fields(line[bytes.LastIndexByte(line, ')')+1:])
+}
+
+// state returns the letter for the state of a process, or "" if it does not exist.
+func state(pid int) string {
+	if fields := stat(strconv.Itoa(pid)); len(fields) > 0 {
+		return string(fields[0])
+	}
+	return ""
 }
 
 func lookUp(pid int) (descendant, bool) {

@@ -5,6 +5,7 @@ package lockrun
 import (
 	"os"
 	"syscall"
+	"time"
 )
 
 // attributes optionally gives the command its own process group. On this platform the command does
@@ -19,6 +20,7 @@ type descendant struct {
 }
 
 func (descendant) signal(syscall.Signal) error { return nil }
+func (descendant) stop(time.Time) error        { return nil }
 
 type tree struct{}
 
