@@ -34,21 +34,20 @@ func Guard() int {
 	send(report{Kind: reportReady})
 	var spec jobSpec
 	if decoder.Decode(&spec) == nil { // Otherwise the holder has given up.
-		status := runJob(spec, receive[event](decoder), signals, send)
-		send(report{Kind: reportDone, Status: status})
+		send(runJob(spec, receive[event](decoder), signals, send))
 	}
 	return 0
 }
 
-// runJob starts and supervises the job. It returns the holder's exit code.
-func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send func(any)) int {
+// runJob starts and supervises the job. It returns the last report.
+func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send func(any)) report {
 	cmd := &exec.Cmd{Path: spec.Path, Args: spec.Args, Env: spec.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		SysProcAttr: attributes(!spec.Terminal, spec.OnLost == Continue)}
 	p, err := start(cmd)
 	if err != nil {
 		err = cannotRun(err)
 		send(report{Kind: reportMessage, Text: err.Error()})
-		return exit.Code(err)
+		return report{Kind: reportFailed, Status: exit.Code(err)}
 	}
 	if spec.Terminal { // The command has inherited the holder's process group, so the guardian can leave it.
 		syscall.Setsid() // fails only for the leader of a group
@@ -59,11 +58,11 @@ func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send fu
 		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", p.adoptErr, spec.Noun)
 	}
 	if !w.watch(events, signals) {
-		return exit.Lost
+		return report{Kind: reportFailed, Status: exit.Lost}
 	}
 	if w.stopping() {
 		w.logf("the command was stopped: %s", w.lost)
-		return exit.Lost
+		return report{Kind: reportFailed, Status: exit.Lost}
 	}
-	return p.status()
+	return report{Kind: reportDone, Status: p.status()}
 }

@@ -52,7 +52,7 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 	h.RenewUntilReleased() // the job may outlive the context, with Continue
 	spec.Expiry = instantOf(h.Expiry())
 	j.send(spec)
-	return j.serve(h, guardian, reports), nil
+	return j.serve(h, guardian, reports)
 }
 
 // startGuardian starts this program again, and returns the socket that connects the two.
@@ -86,7 +86,7 @@ func (j *holder) earlySignal() syscall.Signal {
 }
 
 // serve exchanges messages with the guardian until the job has ended, and returns the exit code.
-func (j *holder) serve(h *held, guardian *process, reports <-chan report) int {
+func (j *holder) serve(h *held, guardian *process, reports <-chan report) (int, error) {
 	done := make(chan struct{})
 	defer close(done)
 	go j.sendRenewals(h, guardian, done)
@@ -98,7 +98,7 @@ func (j *holder) serve(h *held, guardian *process, reports <-chan report) int {
 		case r, alive := <-reports:
 			switch {
 			case !alive:
-				return j.killUnguarded(guardian, command)
+				return j.killUnguarded(guardian, command), nil
 			case r.Kind == reportStarted:
 				command = r.PID
 			case r.Kind == reportMessage:
@@ -108,7 +108,9 @@ func (j *holder) serve(h *held, guardian *process, reports <-chan report) int {
 				j.forwardMerged(nil)
 				j.send(event{Kind: eventForwarded})
 			case r.Kind == reportDone:
-				return r.Status
+				return r.Status, nil
+			case r.Kind == reportFailed:
+				return 0, exit.With(r.Status, nil)
 			}
 		}
 	}

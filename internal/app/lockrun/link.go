@@ -48,7 +48,8 @@ const (
 	reportStarted                   // the command runs as PID
 	reportMessage                   // Text is for the user
 	reportExited                    // the command has exited, and other processes may remain
-	reportDone                      // the holder can release the lock, and exit with Status
+	reportDone                      // the holder can release the lock, and exit with the command's Status
+	reportFailed                    // like reportDone, but the command did not start or was stopped
 )
 
 // report is a message from the guardian to the holder.

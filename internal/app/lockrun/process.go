@@ -69,7 +69,7 @@ func (p *process) reap() {
 		}
 	}
 	// Where orphans cannot be adopted, they are still in the command's group.
-	for p.cmd.SysProcAttr.Setpgid && syscall.Kill(-p.cmd.Process.Pid, 0) == nil {
+	for p.cmd.SysProcAttr.Setpgid && syscall.Kill(-p.cmd.Process.Pid, 0) == nil && !p.groupEnded() {
 		time.Sleep(pollInterval)
 	}
 	close(p.ended)
@@ -89,11 +89,18 @@ func (p *process) hasExited() bool {
 
 // signal sends s to the command, or to its group if it has its own. It ignores exited processes.
 func (p *process) signal(s syscall.Signal) {
-	if p.cmd.SysProcAttr.Setpgid {
+	switch {
+	case p.cmd.SysProcAttr.Setpgid && !p.groupEnded():
 		syscall.Kill(-p.cmd.Process.Pid, s)
-	} else if !p.hasExited() {
+	case !p.hasExited():
 		p.cmd.Process.Signal(s)
 	}
+}
+
+// groupEnded reports whether the command's group is known to be empty. An unrelated group may then have its ID.
+func (p *process) groupEnded() bool {
+	inGroup := func(r descendant) bool { return r.group == p.cmd.Process.Pid }
+	return p.hasExited() && p.adoptErr == nil && hasTable() && !slices.ContainsFunc(p.tree.members(nil, nil), inGroup)
 }
 
 // broadcast sends s once to the command and to each descendant, and resumes stopped ones. If delivered is set, it

@@ -102,11 +102,17 @@ func (t tree) members(known map[int]bool, omit func(descendant) bool) (found []d
 	return found
 }
 
+// hasTable reports whether /proc is mounted, and belongs to the PID namespace of this process.
+func hasTable() bool {
+	self, _ := os.Readlink("/proc/self")
+	return self == strconv.Itoa(os.Getpid())
+}
+
 // children returns the process table, indexed by parent PID.
 func children() map[int][]descendant {
 	table := map[int][]descendant{}
-	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
-		return table // This /proc belongs to another PID namespace.
+	if !hasTable() {
+		return table
 	}
 	entries, _ := os.ReadDir("/proc") // on error the table is empty
 	for _, e := range entries {

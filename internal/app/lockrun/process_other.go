@@ -26,6 +26,7 @@ type tree struct{}
 
 func adoptOrphans() error         { return nil }
 func newTree() tree               { return tree{} }
+func hasTable() bool              { return false }
 func isHelper(descendant) bool    { return false }
 func executable() (string, error) { return os.Executable() }
 func setName(string)              {}
