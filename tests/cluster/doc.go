@@ -5,7 +5,6 @@
 //	go test ./tests/cluster -run Impair -hold 20s -timeout 1h lasting faults and overload
 //	go test ./tests/cluster -run Recovery -recovery 1 -v      measure the time to recover, beside etcd's
 //	go test ./tests/cluster -run Growth -growth 15m -v        grow from three nodes to nine under load
-//	go test ./tests/cluster -run Idle -idle -v                measure idle partitions
 //	go test ./tests/cluster -run Replace -replace-mib 300 -v  measure the replacement of a node
 //
 // The tests need root, ip and nft. Those that no flag selects run with TEST_FULL=1.

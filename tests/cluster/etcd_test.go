@@ -6,10 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
+	"testing"
 
 	"kahuna/tests/framework"
 )
+
+// etcdProgram returns the binary of -etcd, or else builds the pinned version.
+func etcdProgram(t *testing.T) string {
+	if *etcdFlag != "" {
+		return *etcdFlag
+	}
+	binary := filepath.Join(t.TempDir(), "etcd")
+	if err := framework.GoBuild(t.Context(), filepath.Join(root, "tests", "bench", "etcd"), binary); err != nil {
+		t.Fatal(err)
+	}
+	return binary
+}
 
 // etcdServer describes a cluster of an etcd binary with its default settings.
 func etcdServer(binary string) server {

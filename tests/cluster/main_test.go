@@ -16,15 +16,14 @@ import (
 )
 
 var (
-	seedFlag      = flag.Uint64("seed", 0, "random seed (default: a random one)")
-	nodesFlag     = flag.Int("nodes", 3, "number of nodes, 3 to 5")
-	holdFlag      = flag.Duration("hold", 0, "how long TestImpairments holds each fault; 0 skips it")
-	boundsFlag    = flag.Bool("bounds", true, "let TestImpairments check the bounds on time and rate, which need an idle machine")
-	recoveryFlag  = flag.Int("recovery", 0, "how often TestRecovery measures each fault; 0 skips it")
-	programFlag   = flag.String("program", "", "test this `binary` instead of the current tree")
-	hotLockFlag   = flag.Int("hot-lock", 0, "how often TestHotLock injects each fault; 0 skips it")
-	idleFlag      = flag.Bool("idle", false, "run TestIdle")
-	partitionFlag = flag.Int("partitions", 64, "number of partitions in TestIdle")
+	seedFlag     = flag.Uint64("seed", 0, "random seed (default: a random one)")
+	nodesFlag    = flag.Int("nodes", 3, "number of nodes, 3 to 5")
+	holdFlag     = flag.Duration("hold", 0, "how long TestImpairments holds each fault; 0 skips it")
+	boundsFlag   = flag.Bool("bounds", true, "let TestImpairments check the bounds on time and rate, which need an idle machine")
+	recoveryFlag = flag.Int("recovery", 0, "how often TestRecovery measures each fault; 0 skips it")
+	programFlag  = flag.String("program", "", "test this `binary` instead of the current tree")
+	etcdFlag     = flag.String("etcd", "", "compare with this `binary` in TestRecovery (default: build tests/bench/etcd)")
+	hotLockFlag  = flag.Int("hot-lock", 0, "how often TestHotLock injects each fault; 0 skips it")
 )
 
 // root is the module's directory.
@@ -37,6 +36,11 @@ var program string
 var depend = sync.OnceValue(func() error { return framework.NoteSources(root) })
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	if *programFlag != "" {
+		program = *programFlag
+		os.Exit(m.Run())
+	}
 	os.Exit(framework.Main(m, root, &program))
 }
 
@@ -61,24 +65,14 @@ func runRound(t *testing.T, r *round.Round, fault nemesis.Fault) {
 	t.Logf("%d operations checked: %s", r.Load.Checked(), r.Load.Counts())
 }
 
-// launch starts a cluster of n nodes for the test.
-func launch(t *testing.T, n int, args ...string) *framework.Cluster {
-	t.Helper()
-	return launchIn(t, "", n, args...)
-}
 
-// launchIn is launch with the nodes' data in a directory.
-func launchIn(t *testing.T, dir string, n int, args ...string) *framework.Cluster {
-	t.Helper()
-	return launchWith(t, framework.ClusterConfig{Nodes: n, Args: args, Dir: dir})
-}
-
+// launchWith starts a cluster for the test.
 func launchWith(t *testing.T, o framework.ClusterConfig) *framework.Cluster {
 	t.Helper()
 	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
-	o.Program = cmp.Or(o.Program, *programFlag, program)
+	o.Program = cmp.Or(o.Program, program)
 	f, err := framework.NewCluster(o)
 	if errors.Is(err, framework.ErrNoLoop) {
 		t.Skip(err)

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"kahuna/tests/framework"
@@ -280,4 +281,26 @@ func takeAllConnections(t *trial) error {
 		}
 	}
 	return errors.Join(t.expectLogins("operator"), t.expectStatus(0, "refused new clients"), t.expectNoElection(*holdFlag))
+}
+
+// cpu returns the CPU time that all nodes have used.
+func cpu(t *testing.T, p *framework.Cluster) (sum time.Duration) {
+	t.Helper()
+	const perSecond = 100 // clock ticks in /proc
+	for _, i := range p.Members() {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID(i)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		// starts at the third field
+		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
+		for _, at := range []int{14, 15} {
+			ticks, err := strconv.Atoi(fields[at-3])
+			if err != nil {
+				t.Fatal(err)
+			}
+			sum += time.Duration(ticks) * time.Second / perSecond
+		}
+	}
+	return sum
 }

@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -61,10 +59,7 @@ func TestRecovery(t *testing.T) {
 	if *recoveryFlag == 0 {
 		t.Skip("-recovery says how often to measure")
 	}
-	etcd := filepath.Join(t.TempDir(), "etcd")
-	if err := framework.GoBuild(context.Background(), filepath.Join(root, "tests", "bench", "etcd"), etcd); err != nil {
-		t.Fatal(err)
-	}
+	etcd := etcdProgram(t)
 	table := "| Fault | Kahuna | etcd |\n|---|--:|--:|"
 	for _, fault := range recoveryFaults {
 		table += "\n| " + fault.name + " |"

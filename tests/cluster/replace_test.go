@@ -18,17 +18,18 @@ import (
 
 var (
 	replaceFlag       = flag.Int("replace-mib", 0, "size of the partition in TestReplaceNode, in MiB; 0 skips it")
+	replaceDirFlag    = flag.String("replace-dir", "", "data directory of TestReplaceNode, on the disk to measure (default: the temporary directory)")
 	replaceMemoryFlag = flag.Int("replace-memory-mib", 1024, "memory budget of each node in TestReplaceNode, in MiB")
 )
 
 // TestReplaceNode measures the replacement of a dead node in a cluster of three that has one large partition, while
 // clients write. It fails if the new replica does not catch up in time, an acknowledged write is missing, or the
-// memory of a node exceeds its budget. It takes -move-dir and -move-value-bytes like TestMove.
+// memory of a node exceeds its budget.
 func TestReplaceNode(t *testing.T) {
 	if *replaceFlag == 0 {
 		t.Skip("-replace-mib sets the size of the partition")
 	}
-	p := launchWith(t, framework.ClusterConfig{Nodes: 3, Spare: 1, Dir: cmp.Or(*moveDirFlag, os.TempDir()),
+	p := launchWith(t, framework.ClusterConfig{Nodes: 3, Spare: 1, Dir: cmp.Or(*replaceDirFlag, os.TempDir()),
 		Args: []string{"--partitions", "1", "--split-bytes", "0", "--memory-bytes-max", fmt.Sprint(*replaceMemoryFlag << 20)}})
 	must := func(err error) {
 		t.Helper()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/op"
 	"kahuna/tests/chaos/round"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
@@ -252,4 +253,17 @@ func (t *trial) do(args ...string) error {
 		_, err := t.Do(0, 10*time.Second, args...)
 		return err
 	})
+}
+
+// keysOf returns one key with a prefix per partition. A new cluster divides the slots evenly.
+func keysOf(prefix string, partitions int) (keys []string) {
+	found := map[int]string{}
+	for i := 0; len(found) < partitions; i++ {
+		key := fmt.Sprint(prefix, i)
+		if at := int(op.Slot([]byte(key))) * partitions / 16384; found[at] == "" {
+			found[at] = key
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
