@@ -24,8 +24,8 @@ type bench struct {
 	dir      string // holds built programs and the data of all servers
 }
 
-// measureAll runs the stages in turn. It returns an error only if there is nothing to report; the
-// failure of one system goes into the result. It stops all servers and removes their data.
+// measureAll runs the stages in turn. The failure of a system goes into the result, which is nil only if no stage
+// has begun. It stops all servers and removes their data.
 func measureAll(ctx context.Context, o options, args []string, progress io.Writer) (run *report.Run, err error) {
 	dir, err := os.MkdirTemp(o.dir, ".kahuna-bench-")
 	if err != nil {
@@ -44,42 +44,35 @@ func measureAll(ctx context.Context, o options, args []string, progress io.Write
 	if run.Floor, err = floor.Measure(ctx, b.dir, b.floorTime()); err != nil {
 		return nil, err
 	}
-	run.Reports, err = b.runStages(ctx)
-	if err != nil {
-		return nil, err
+	b.runStages(ctx, run)
+	if ctx.Err() == nil {
+		b.say("done")
 	}
-	b.say("done")
 	return run, nil
 }
 
-// runStages runs the stages in turn, and then the second pass of each sustained stage.
-func (b *bench) runStages(ctx context.Context) (all []*report.Report, err error) {
+// runStages runs the stages in turn, and saves the results after each. The second pass of a sustained stage runs
+// after the first stage by whose end it is due, or else after the last.
+func (b *bench) runStages(ctx context.Context, run *report.Run) {
 	var aging []*sustainedRun
-	defer func() {
-		for _, r := range aging {
-			err = errors.Join(err, r.stop())
+	stages := b.options.stages()
+	for i := 0; i < len(stages) && ctx.Err() == nil; i++ {
+		if stages[i].sustained() {
+			r := b.beginSustained(ctx, stages[i])
+			defer r.stop()
+			aging = append(aging, r)
+			run.Reports = append(run.Reports, r.report)
+		} else {
+			run.Reports = append(run.Reports, b.runStage(ctx, stages[i])...)
 		}
-	}()
-	for _, s := range b.options.stages() {
-		if s.sustained() {
-			aging = append(aging, b.beginSustained(ctx, s))
-			continue
+		for len(aging) > 0 && (aging[0].due() || i == len(stages)-1) {
+			aging[0].finish(ctx)
+			aging = aging[1:]
 		}
-		reports, err := b.runStage(ctx, s)
-		if err != nil {
-			return nil, err
+		if err := saveResults(run, b.options); err != nil {
+			b.say("warning: saving the results failed: %v", err)
 		}
-		all = append(all, reports...)
 	}
-	for _, r := range aging {
-		r.collect(ctx)
-		r.measureEnd()
-		if err := r.stop(); err != nil {
-			return nil, err
-		}
-		all = append(all, r.report)
-	}
-	return all, ctx.Err()
 }
 
 // say writes a line of progress, with the time since the run began.

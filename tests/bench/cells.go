@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,9 @@ import (
 // grace bounds the wait for operations in flight at the end of a cell.
 const grace = 5 * time.Second
 
+// contentionWarmup is the time that nodes need to find the keys for which transactions across partitions contend.
+const contentionWarmup = 2 * time.Second
+
 // job is one cell and where it runs.
 type job struct {
 	target *target
@@ -25,9 +29,8 @@ type job struct {
 
 // runRounds runs every cell once per round. The systems run a workload back to back, and a
 // different one goes first in each round, so that background noise affects them equally.
-func (r *stageRun) runRounds(ctx context.Context) {
-	rows, cells := r.jobs()
-	done := 0
+func (r *stageRun) runRounds(ctx context.Context, rows [][]job) {
+	done, cells := 0, len(slices.Concat(rows...))
 	for round := range r.rounds {
 		for _, row := range rows {
 			for i := range row {
@@ -45,7 +48,7 @@ func (r *stageRun) runRounds(ctx context.Context) {
 }
 
 // jobs returns one row per workload, with a cell for each target that runs it.
-func (r *stageRun) jobs() (rows [][]job, cells int) {
+func (r *stageRun) jobs() (rows [][]job) {
 	for _, id := range workload.IDs() {
 		var row []job
 		for _, t := range r.targets {
@@ -57,16 +60,26 @@ func (r *stageRun) jobs() (rows [][]job, cells int) {
 				}
 			}
 		}
-		rows, cells = append(rows, row), cells+len(row)
+		rows = append(rows, row)
 	}
-	return rows, cells
+	return rows
+}
+
+// plan returns the plan of one round.
+func (r *stageRun) plan(j job) load.Plan {
+	plan := load.Plan{Warmup: r.measure / 8, Measure: r.measure, Grace: grace, Rate: r.options.rate}
+	setup := j.target.group.setup
+	// A cell that waits for several round trips per operation needs longer to reach its rate.
+	plan.Warmup += 10 * setup.RoundTrip
+	if setup.Partitions > 1 && j.cell.Workload.CrossesPartitions() && !r.options.quick {
+		plan.Warmup += contentionWarmup
+	}
+	return plan
 }
 
 // runJob adds a round to the job's cell. It repeats the round once if the layout changed during it.
 func (r *stageRun) runJob(ctx context.Context, j job, round int, position string) {
-	plan := load.Plan{Warmup: r.measure/8 + r.warmup, Measure: r.measure, Grace: grace, Rate: r.options.rate}
-	// A cell that waits for several round trips per operation needs longer to reach its rate.
-	plan.Warmup += 10 * j.target.group.setup.RoundTrip
+	plan := r.plan(j)
 	var result report.Round
 	for attempt := range 2 {
 		if attempt > 0 {
@@ -103,10 +116,7 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 	if err != nil {
 		return report.Round{Failure: err.Error()}
 	}
-	m, scales := meter{clusters: t.group.setup.Clusters}, t.group.part == report.Scale
-	if scales {
-		m.begin.readCounts(ctx, t.inst)
-	}
+	m := meter{clusters: t.group.setup.Clusters}
 	var profiling sync.WaitGroup
 	window := load.Window{
 		Begin: func() {
@@ -117,9 +127,6 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 		End: func() { m.end.readUsage(t.inst); m.end.readSyncs(ctx, t.inst) },
 	}
 	result := load.Run(ctx, plan, workers, window)
-	if scales {
-		m.end.readCounts(ctx, t.inst)
-	}
 	round := roundOf(result, m)
 	profiling.Wait()
 	if round.Layout = layout; layout != nil {

@@ -69,8 +69,8 @@ func (r *stageRun) measureEnd() {
 }
 
 const (
-	restLook  = 500 * time.Millisecond
-	restLooks = 20
+	restLook  = 250 * time.Millisecond
+	restLooks = 40
 	restShare = 0.15 // of one core, by all servers, above their idle use
 )
 

@@ -5,7 +5,7 @@
 //	go run -C tests/bench . [flags]
 //
 // The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
-// 2 for invalid flags and 130 after an interrupt.
+// 2 for invalid flags and 130 after an interrupt. A failed or interrupted run still prints the results that it has.
 package main
 
 import (
@@ -48,12 +48,12 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 		return exitUsage
 	}
 	results, err := measureAll(ctx, o, args, progress)
+	if results != nil {
+		err = errors.Join(err, results.Write(out), saveResults(results, o))
+	}
 	if ctx.Err() != nil {
 		fmt.Fprintln(progress, "bench: interrupted; all servers are stopped and their data removed")
 		return exitInterrupted
-	}
-	if err == nil {
-		err = publish(results, o, out)
 	}
 	if err != nil {
 		fmt.Fprintln(progress, "bench:", err)
@@ -65,13 +65,25 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	return exitOK
 }
 
-// publish writes the tables, the JSON and the plots.
-func publish(results *report.Run, o options, out io.Writer) error {
-	err := errors.Join(writeJSON(o.json, results), results.Write(out))
+// saveResults writes the files that the flags name.
+func saveResults(results *report.Run, o options) error {
+	err := errors.Join(writeJSON(o.json, results), writeTables(o.tables, results))
 	if o.plots != "" {
 		err = errors.Join(err, plot.Write(o.plots, results))
 	}
 	return err
+}
+
+// writeTables writes the Markdown to a file; an empty path means none.
+func writeTables(path string, results *report.Run) error {
+	if path == "" {
+		return nil
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(results.Write(f), f.Close())
 }
 
 // writeJSON writes the results to a file; an empty path means none.

@@ -94,7 +94,7 @@ func TestARunFromStartToReport(t *testing.T) {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 	}
 	for _, want := range []string{"| redis | fake redis v=1 |", "| etcd | skipped: etcd: not installed, and it can't be built: ", "| SET c=1 | redis |",
-		"| GET c=3 | redis |", "| 1 |  | `get` | 3 | "} {
+		"| GET c=3 | redis |", "| `get` | 3 | "} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing %q in\n%s", want, &out)
 		}
@@ -155,6 +155,28 @@ func TestAnInterruptCleansUp(t *testing.T) {
 	}
 }
 
+// The parts before and after the comparison fail, because there is no Kahuna.
+func TestResultsSurviveFailedPartsAndAnInterrupt(t *testing.T) {
+	onlyFakeRedis(t, "")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	file := filepath.Join(t.TempDir(), "tables.md")
+	var saved []byte
+	interrupt := func() {
+		saved, _ = os.ReadFile(file) // The check below notices a missing file.
+		cancel()
+	}
+	var out bytes.Buffer
+	code := run(ctx, []string{"--parts", "recipes,compare,delay", "--nodes", "1", "--systems", "kahuna,redis", "--kahuna", file + ".missing",
+		"--workloads", "^(mutex|get)$", "--rounds", "1", "--seconds", "0.5", "--warmup", "100ms", "--no-idle", "--dir", t.TempDir(), "--tables", file},
+		&out, &cancelOn{"delay: ", interrupt})
+	for _, want := range []string{"| `get` | 50 | ", "6 partitions, 10,000 keys, kahuna: ", "redis: the rate was not yet level"} {
+		if code != exitInterrupted || !strings.Contains(out.String(), want) || !strings.Contains(string(saved), want) {
+			t.Errorf("exit code %d; want %q in the output\n%s\nand in the file\n%s", code, want, &out, saved)
+		}
+	}
+}
+
 func TestNothingInstalledIsAFailure(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	var out bytes.Buffer
@@ -167,7 +189,7 @@ func TestNothingInstalledIsAFailure(t *testing.T) {
 func TestWrongFlags(t *testing.T) {
 	for _, args := range [][]string{{"--systems", "mysql"}, {"--systems", ""}, {"--workloads", "("}, {"--workloads", "nothing"},
 		{"--rounds", "-1"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"},
-		{"--parts", "x"}, {"--parts", "keys", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--grow", "-1s"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
+		{"--parts", "x"}, {"--parts", "stores", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--grow", "-1s"}, {"--warmup", "-1s"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
 		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--baseline-parts", "x"}, {"--nope"}, {"x"}} {
 		var progress bytes.Buffer
 		if code := run(t.Context(), args, io.Discard, &progress); code != exitUsage || progress.Len() == 0 {

@@ -23,7 +23,6 @@ type counters struct {
 	nodes          []time.Duration // the CPU time of each server process
 	syncs          float64
 	syncsOK        bool
-	counts         *system.Counts // only in the part "scale"
 }
 
 // readUsage is called right at each end of the measured time.
@@ -47,17 +46,11 @@ func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 	c.syncs, c.syncsOK = inst.Syncs(ctx)
 }
 
-// readCounts scrapes the metrics of all nodes.
-func (c *counters) readCounts(ctx context.Context, inst *system.Instance) {
-	if counts, err := inst.Counts(ctx); err == nil {
-		c.counts = &counts
-	}
-}
-
 // roundOf computes the metrics of a round.
 func roundOf(r load.Result, m meter) report.Round {
 	out := report.Round{Note: r.FirstWrong, Series: r.Series, Metrics: report.Metrics{
-		report.Operations: float64(r.Right), report.Errors: float64(r.Wrong),
+		report.Operations: float64(r.Right), report.Errors: float64(r.Wrong), report.Conflicts: float64(r.Conflicts),
+		report.OpsPerSecond: float64(r.Right) / max(r.Elapsed, time.Nanosecond).Seconds(),
 	}}
 	if r.Broken != nil {
 		out.Failure = r.Broken.Error()
@@ -66,13 +59,11 @@ func roundOf(r load.Result, m meter) report.Round {
 		return out
 	}
 	ops := float64(r.Right)
-	out.Metrics[report.OpsPerSecond] = ops / r.Elapsed.Seconds()
 	out.Metrics[report.P50Ms] = milliseconds(r.Latency.Quantile(0.5))
 	out.Metrics[report.P99Ms] = milliseconds(r.Latency.Quantile(0.99))
 	out.Metrics[report.P999Ms] = milliseconds(r.Latency.Quantile(0.999))
 	out.Metrics[report.MaxMs] = milliseconds(r.Latency.Max())
 	m.add(out.Metrics, ops)
-	m.addCounts(out.Metrics, r)
 	return out
 }
 
@@ -96,20 +87,3 @@ func (m meter) add(out report.Metrics, ops float64) {
 }
 
 func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-// addCounts adds the counts per operation. They cover the warm-up too, because a scrape of saturated nodes takes too
-// long to mark the measured time.
-func (m meter) addCounts(out report.Metrics, r load.Result) {
-	begin, end := m.begin.counts, m.end.counts
-	if begin == nil || end == nil || r.All == 0 {
-		return
-	}
-	out[report.AllSyncs] = (end.Syncs - begin.Syncs) / float64(r.All)
-	if end.PeerCalls > 0 {
-		out[report.PeerCalls] = (end.PeerCalls - begin.PeerCalls) / float64(r.All)
-	}
-	// The few entries of the background work say nothing about a workload that only reads.
-	if written := end.Written - begin.Written; written >= float64(r.All) {
-		out[report.EntryOps] = written / (end.Entries - begin.Entries)
-	}
-}

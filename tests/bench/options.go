@@ -36,6 +36,7 @@ type options struct {
 	clients       int
 	nodes         []int // cluster sizes of the part "compare"
 	scaleNodes    int
+	warmup        time.Duration // the longest warm-up of a system
 	grow          time.Duration
 	roundTrips    []time.Duration
 	manyKeys      int
@@ -50,6 +51,7 @@ type options struct {
 	baselineParts []string
 	noCollection  bool
 	dir           string
+	tables        string
 	json          string
 	plots         string
 	profiles      string
@@ -63,19 +65,20 @@ type rawOptions struct {
 	seconds              float64
 }
 
-var allSystems = []string{system.Kahuna, system.KahunaLeader, system.KahunaTwo, system.Redis, system.Etcd, system.EtcdLeader,
+var allSystems = []string{system.Kahuna, system.KahunaLeader, system.Redis, system.Etcd, system.EtcdLeader,
 	system.EtcdShared, system.ZooKeeper}
 
-const partsHelp = `comma-separated parts to run, or "all":
-recipes:   locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
-compare:   the systems side by side, at the sizes of --nodes
-partitions: 3 nodes with one partition and with six, also with transactions that contend across them
-scale:     the capacity of --scale-nodes nodes for SET, GET and locks, against as many nodes in clusters of three,
-           with --clients routed or plain clients per node; one cluster starts from default settings
-delay:     3 nodes with the delays of --round-trips between them
-keys:      GET and scans of one node with 10,000 keys and with --many-keys
-sustained: pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
-           while the cluster collects those versions; the other parts run in between`
+const partsHelp = `comma-separated parts to run:
+recipes:     locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
+compare:     the systems side by side, at the sizes of --nodes
+stores:      one node of Kahuna and of etcd, with values of 4,000 bytes and with --many-keys
+pessimistic: BEGIN PESSIMISTIC on one node, with and without contention
+partitions:  3 nodes with one partition and with six, also with transactions that contend across them
+delay:       3 nodes with the delays of --round-trips between them
+scale:       the capacity of --scale-nodes nodes for SET, GET and locks, against as many nodes in clusters of three,
+             with --clients routed or plain clients per node; one cluster starts from default settings
+sustained:   pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
+             while the cluster collects those versions; other parts run in between`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
@@ -83,30 +86,32 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	var raw rawOptions
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
-	fs.StringVar(&raw.parts, "parts", strings.Join(defaultParts, ","), partsHelp)
+	fs.StringVar(&raw.parts, "parts", strings.Join(allParts, ","), partsHelp)
 	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader,zookeeper", "comma-separated systems of the part compare: "+
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 or 1.5, by part)")
-	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 5, by part)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part)")
+	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 3, by part)")
+	fs.DurationVar(&o.warmup, "warmup", 3*time.Minute, "longest time for which a system is kept under load until its rate is level; 0 measures cold systems")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
 	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
-	fs.DurationVar(&o.grow, "grow", 15*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
+	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
-	fs.IntVar(&o.manyKeys, "many-keys", 10_000_000, "number of keys in the part keys")
+	fs.IntVar(&o.manyKeys, "many-keys", 3_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
-	fs.DurationVar(&o.sustain, "sustain", time.Minute, "duration of each pass of the part sustained, in whole seconds")
+	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --grow 0 and --no-collection")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0 and --no-collection")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
 	fs.StringVar(&raw.baselineParts, "baseline-parts", strings.Join(allParts, ","), "comma-separated parts in which --baseline runs")
 	fs.StringVar(&o.etcd, "etcd", "", "path of an etcd binary (default: build the one of tests/bench/etcd, or else the one in PATH)")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
+	fs.StringVar(&o.tables, "tables", "", "also write the tables to this file; like --json and --plots, it is updated after each part")
 	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")
 	fs.StringVar(&o.plots, "plots", "", "write SVG and PNG plots to this directory")
 	fs.StringVar(&o.profiles, "profiles", "", "write profiles of each kahuna node and round to this directory, which slows the servers; "+
@@ -139,6 +144,8 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
 	case o.scaleNodes != 6 && o.scaleNodes != 9:
 		return fmt.Errorf("--scale-nodes must be 6 or 9, got %d", o.scaleNodes)
+	case o.warmup < 0 || o.warmup > sustainMax:
+		return fmt.Errorf("--warmup must be 0 to %v, got %v", sustainMax, o.warmup)
 	case o.grow < 0 || o.grow > sustainMax:
 		return fmt.Errorf("--grow must be 0 to %v, got %v", sustainMax, o.grow)
 	case o.manyKeys <= workload.Keys || o.manyKeys > workload.KeysMax:
@@ -155,12 +162,10 @@ func (o *options) checkNumbers(seconds float64) error {
 func (o *options) convert(raw rawOptions) error {
 	if o.quick {
 		raw.seconds, o.rounds = 0.5, 1
-		o.sustain, o.grow, o.noCollection = 2*time.Second, 0, true
+		o.sustain, o.noCollection = 2*time.Second, true
+		o.warmup, o.grow = 0, 0
 	}
 	o.measure = time.Duration(raw.seconds * float64(time.Second))
-	if raw.parts == "all" {
-		raw.parts = strings.Join(allParts, ",")
-	}
 	var errs [6]error
 	o.parts, errs[0] = parseList("--parts", raw.parts, oneOf(allParts))
 	o.systems, errs[1] = parseList("--systems", raw.systems, oneOf(allSystems))

@@ -15,7 +15,6 @@ type stage struct {
 	groups  []group
 	rounds  int
 	measure time.Duration // measured time of a cell in one round
-	warmup  time.Duration // added to the usual warm-up of a cell
 	idle    bool          // measure the idle servers first
 }
 
@@ -28,19 +27,15 @@ type group struct {
 	workloads []workload.Workload
 }
 
-var (
-	allParts = []string{report.Recipes, report.Compare, report.Partitions, report.Scale, report.Delay, report.Keys, report.Sustained}
-	// defaultParts leave out the part that takes longest.
-	defaultParts = []string{report.Recipes, report.Compare, report.Partitions, report.Scale, report.Delay, report.Sustained}
-)
+var allParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
 // Redis, and a cluster with etcd.
 var (
-	nodeWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDSetExpiring, workload.IDGet,
-		workload.IDGetExpiring, workload.IDLock, workload.IDLimiter, workload.IDQueue, workload.IDStream, workload.IDSortedSet, workload.IDScan}
-	clusterWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDGet, workload.IDGetExpiring,
-		workload.IDLock, workload.IDSequence, workload.IDOneSlot, workload.IDLimiter}
+	nodeWorkloads = []string{workload.IDSet, workload.IDSetPiped, workload.IDGet,
+		workload.IDLock, workload.IDLimiter, workload.IDQueue, workload.IDStream, workload.IDSortedSet, workload.IDScan}
+	clusterWorkloads = []string{workload.IDSet, workload.IDSetOne, workload.IDSetPiped, workload.IDGet,
+		workload.IDLock, workload.IDSequence, workload.IDOneSlot}
 )
 
 // sustained reports whether the stage belongs to the part "sustained". It then has one system and no
@@ -49,7 +44,9 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	for _, s := range slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.partitionsStages(), o.scaleStages(), o.delayStages(), o.keysStages()) {
+	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
+		o.partitionsStages(), o.delayStages(), o.scaleStages())
+	for _, s := range all {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
 				g.systems = slices.DeleteFunc(g.systems, func(name string) bool { return system.Program(name) == system.Baseline })
@@ -73,10 +70,8 @@ func (o *options) stages() (stages []stage) {
 
 // recipesStages compares three nodes of each coordination server, and Kahuna also with six partitions.
 func (o *options) recipesStages() []stage {
-	workloads := slices.DeleteFunc(workload.Recipes(o.clients), func(w workload.Workload) bool {
-		return o.workloads != nil && !o.workloads.MatchString(w.ID)
-	})
-	return []stage{{rounds: 3, measure: 1500 * time.Millisecond, groups: []group{
+	workloads := o.matching(workload.Recipes(o.clients))
+	return []stage{{rounds: 3, measure: time.Second, groups: []group{
 		{report.Recipes, smallSetup(3, 1), o.included(system.Kahuna, system.Baseline, system.ZooKeeper, system.Etcd), workloads},
 		{report.Recipes, smallSetup(3, 6), o.included(system.Kahuna, system.Baseline), workloads},
 	}}}
@@ -93,18 +88,14 @@ func (o *options) compareStages() (stages []stage) {
 			ids = nodeWorkloads
 		}
 		g := group{part: report.Compare, setup: smallSetup(nodes, 1), systems: o.systemsOf(nodes), workloads: o.selected(o.clients, ids...)}
-		stages = append(stages, stage{groups: []group{g}, rounds: 5, measure: time.Second, idle: !o.noIdle && nodes == 1})
+		stages = append(stages, stage{groups: []group{g}, rounds: 3, measure: time.Second, idle: !o.noIdle && nodes == 1})
 	}
 	return stages
 }
 
-// partitionsStages compares three nodes that have one partition with three that have six. Nodes need up to two
-// seconds to find the keys for which pipelines contend.
+// partitionsStages compares three nodes that have one partition with three that have six.
 func (o *options) partitionsStages() []stage {
-	s := stage{rounds: 3, measure: 1500 * time.Millisecond}
-	if !o.quick {
-		s.warmup = 2 * time.Second
-	}
+	s := stage{rounds: 2, measure: time.Second}
 	for _, partitions := range []int{1, 6} {
 		s.groups = append(s.groups, group{part: report.Partitions, setup: smallSetup(3, partitions), systems: o.included(system.Kahuna, system.Baseline),
 			workloads: o.selected(o.clients, workload.IDSet, workload.IDSetPiped, workload.IDLock, workload.IDLimiterPiped,
@@ -131,7 +122,7 @@ func (o *options) scaleStages() (stages []stage) {
 			if setup.Splits {
 				systems = systems[:1]
 			}
-			stages = append(stages, stage{rounds: 3, measure: 1500 * time.Millisecond, groups: []group{{report.Scale, setup, systems, workloads}}})
+			stages = append(stages, stage{rounds: 2, measure: 1500 * time.Millisecond, groups: []group{{report.Scale, setup, systems, workloads}}})
 		}
 	}
 	return stages
@@ -153,15 +144,21 @@ func (o *options) delayStages() (stages []stage) {
 	return stages
 }
 
-// keysStages compares reads of a node that has many keys with those of a node that has few. The
-// partitions split as they do by default, because one node leads them all.
-func (o *options) keysStages() []stage {
-	s := stage{rounds: 3, measure: 1500 * time.Millisecond}
-	for _, keys := range []int{workload.Keys, o.manyKeys} {
-		s.groups = append(s.groups, group{part: report.Keys, setup: report.Setup{Nodes: 1, Partitions: 1, Keys: keys, Splits: true},
-			systems: o.included(system.Kahuna), workloads: o.selected(o.clients, workload.IDGet, workload.IDScan)})
+// storesStages compares one node of Kahuna and of etcd with large values, and then with many keys. The memory budget
+// is fixed, so that the share of cached keys does not depend on the machine.
+func (o *options) storesStages() []stage {
+	store := func(keys, valueBytes int, ids ...string) stage {
+		setup := report.Setup{Nodes: 1, Partitions: 1, Keys: keys, ValueBytes: valueBytes, MemoryBytes: 1 << 30}
+		g := group{report.Stores, setup, o.included(system.Kahuna, system.Baseline, system.Etcd), o.selected(o.clients, ids...)}
+		return stage{rounds: 3, measure: 2 * time.Second, groups: []group{g}}
 	}
-	return []stage{s}
+	return []stage{store(workload.Keys, 4000, workload.IDSet, workload.IDScan), store(o.manyKeys, workload.ValueBytes, workload.IDScan)}
+}
+
+// pessimisticStages measures pessimistic transactions on one node.
+func (o *options) pessimisticStages() []stage {
+	g := group{report.Pessimistic, smallSetup(1, 1), o.included(system.Kahuna, system.Baseline), o.matching(workload.Contentions())}
+	return []stage{{rounds: 3, measure: time.Second, groups: []group{g}}}
 }
 
 // sustainedStages measures pipelined writes to many keys, with a cluster for each build.
@@ -178,11 +175,14 @@ func smallSetup(nodes, partitions int) report.Setup {
 	return report.Setup{Nodes: nodes, Partitions: partitions, Keys: workload.Keys}
 }
 
-// selected returns those of the given workloads that --workloads matches.
+// selected returns the workloads that have one of the IDs and that --workloads matches.
 func (o *options) selected(clients int, ids ...string) []workload.Workload {
-	return slices.DeleteFunc(workload.All(clients), func(w workload.Workload) bool {
-		return !slices.Contains(ids, w.ID) || o.workloads != nil && !o.workloads.MatchString(w.ID)
-	})
+	return o.matching(slices.DeleteFunc(workload.All(clients), func(w workload.Workload) bool { return !slices.Contains(ids, w.ID) }))
+}
+
+// matching returns those of the given workloads that --workloads matches.
+func (o *options) matching(all []workload.Workload) []workload.Workload {
+	return slices.DeleteFunc(all, func(w workload.Workload) bool { return o.workloads != nil && !o.workloads.MatchString(w.ID) })
 }
 
 // included returns those of the given systems whose program takes part in the run.
@@ -198,7 +198,7 @@ func (o *options) included(names ...string) []string {
 func (o *options) systemsOf(nodes int) (names []string) {
 	for _, name := range o.systems {
 		if nodes == 1 && system.AtLeader(name) {
-			name = system.Servers(name)
+			name = system.Program(name)
 		}
 		if name == system.ZooKeeper || nodes == 1 && len(o.nodes) > 1 && system.Program(name) == system.Etcd {
 			continue

@@ -35,39 +35,41 @@ func describeStages(t *testing.T, flags string) (lines []string) {
 func TestStages(t *testing.T) {
 	for flags, want := range map[string][]string{
 		"--baseline old --parts compare --workloads ^get$": {
-			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis] get/50",
-			"5x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
+			"3x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline redis] get/50",
+			"3x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna-leader baseline-leader etcd-leader] get/50"},
 		"--parts scale --workloads set --seconds 1 --rounds 2": {
 			"2x1s; 3 clusters of 3 nodes, 1 partition, 10,000 keys: [kahuna-routed kahuna] set/450",
 			"2x1s; 3 clusters of 3 nodes, 3 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
 			"2x1s; 9 nodes, 9 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
 			"2x1s; 9 nodes, 1 partition at the start, 10,000 keys: [kahuna-routed] set/450"},
 		"--parts recipes --workloads ^mutex$|watch-1": {
-			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
+			"3x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] mutex/50 watch-1/1"},
 		"--parts partitions --workloads hot": {
-			"3x1.5s; 3 nodes, 1 partition, 10,000 keys: [kahuna] hot-multi/50 hot-script/50" +
+			"2x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna] hot-multi/50 hot-script/50" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] hot-multi/50 hot-script/50"},
 		"--parts delay --systems kahuna --round-trips 5ms --workloads limiter|txn": {
 			"1x1.5s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna-leader] limiter/50" +
 				"; 3 nodes, 2 partitions, 10,000 keys, 5 ms round trip: [kahuna] txn-2slots/50"},
-		"--baseline old --parts keys --many-keys 20000": {
-			"3x1.5s; 1 node, 1 partition at the start, 10,000 keys: [kahuna] get/50 scan/50" +
-				"; 1 node, 1 partition at the start, 20,000 keys: [kahuna] get/50 scan/50"},
+		"--baseline old --parts stores --many-keys 20000": {
+			"3x2s; 1 node, 1 partition, 10,000 keys of 4,000 bytes: [kahuna baseline etcd] set/50 scan/50",
+			"3x2s; 1 node, 1 partition, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50"},
+		"--baseline old --parts pessimistic": {
+			"3x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline] begin-alone/1 begin-writer/2 begin-hot/16 begin-ascending/16 begin-random/16"},
 		"--baseline old --parts sustained --rounds 2 --seconds 1 --sustain 20s --large-keys 5": {
 			"0x20s; 3 nodes, 1 partition, 5 keys: [kahuna-leader] set-p16/50",
 			"0x20s; 3 nodes, 1 partition, 5 keys: [baseline-leader] set-p16/50"},
 		"--baseline old --baseline-parts sustained --parts compare,sustained --nodes 1 --workloads ^set-p16$": {
-			"0x1m0s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader] set-p16/50",
-			"0x1m0s; 3 nodes, 1 partition, 1,000,000 keys: [baseline-leader] set-p16/50",
-			"5x1s; 1 node, 1 partition, 10,000 keys: [kahuna redis etcd] set-p16/50"},
+			"0x40s; 3 nodes, 1 partition, 1,000,000 keys: [kahuna-leader] set-p16/50",
+			"0x40s; 3 nodes, 1 partition, 1,000,000 keys: [baseline-leader] set-p16/50",
+			"3x1s; 1 node, 1 partition, 10,000 keys: [kahuna redis etcd] set-p16/50"},
 	} {
 		if got := describeStages(t, flags); !slices.Equal(got, want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old --parts all"); len(got) != 16 {
-		t.Errorf("all parts have %d stages, want 16: %q", len(got), got)
+	if got := describeStages(t, "--baseline old"); len(got) != 18 {
+		t.Errorf("all parts have %d stages, want 18: %q", len(got), got)
 	}
 }
 

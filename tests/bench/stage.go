@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,12 +14,8 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-const (
-	// loadProgressInterval is the time between progress lines while keys are loaded.
-	loadProgressInterval = 10 * time.Second
-	// stableFor is how long a new cluster must keep its layout. It covers two rounds of the planner.
-	stableFor = 2500 * time.Millisecond
-)
+// stableFor is how long a new cluster must keep its layout. It covers two rounds of the planner.
+const stableFor = 2500 * time.Millisecond
 
 // stageRun is a stage whose servers are running.
 type stageRun struct {
@@ -34,7 +31,7 @@ type stageRun struct {
 
 // serversKey identifies the servers that several targets of a stage may share.
 type serversKey struct {
-	name    string // as returned by system.Servers
+	name    string // as returned by system.Program
 	setup   report.Setup
 	oneCore bool // as system.System.OneCore
 }
@@ -50,15 +47,20 @@ type target struct {
 	lost   bool // it has failed, so its remaining cells are skipped
 }
 
-// runStage returns a report for each group of the stage. It stops the stage's servers.
-func (b *bench) runStage(ctx context.Context, s stage) (reports []*report.Report, err error) {
+// runStage returns a report for each group of the stage, or none if it was interrupted. It stops the stage's servers.
+func (b *bench) runStage(ctx context.Context, s stage) []*report.Report {
 	r := b.newStageRun(s)
-	defer func() { err = errors.Join(err, r.stop()) }()
-	reports = r.setUp(ctx)
+	defer r.stop()
+	reports := r.setUp(ctx)
 	r.grow(ctx)
-	r.runRounds(ctx)
+	rows := r.jobs()
+	r.warmUp(ctx, slices.Concat(rows...))
+	r.runRounds(ctx, rows)
 	r.measureEnd()
-	return reports, ctx.Err()
+	if ctx.Err() != nil {
+		return nil
+	}
+	return reports
 }
 
 func (b *bench) newStageRun(s stage) *stageRun {
@@ -70,9 +72,10 @@ func (r *stageRun) setUp(ctx context.Context) (reports []*report.Report) {
 	for i := range r.groups {
 		reports = append(reports, r.start(ctx, &r.groups[i]))
 	}
-	r.settle(ctx)
+	r.onEachCluster(ctx, (*target).settle)
 	r.measureIdle(ctx)
-	r.prepare(ctx)
+	r.say("loading the keys")
+	r.onEachCluster(ctx, (*target).prepare)
 	r.busy = true
 	return reports
 }
@@ -102,7 +105,7 @@ func (r *stageRun) start(ctx context.Context, g *group) *report.Report {
 }
 
 func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
-	t.inst, err = r.servers(ctx, serversKey{system.Servers(t.found.Name), t.group.setup, t.group.part == report.Scale})
+	t.inst, err = r.servers(ctx, t.serversKey())
 	if err != nil {
 		return err
 	}
@@ -112,20 +115,22 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)
 		return err
 	}
-	last := time.Now()
 	t.driver, err = workload.NewDriver(t.found.Name, workload.Cluster{
-		Addrs:    t.inst.Addrs,
-		Clusters: t.group.setup.Clusters,
-		Keys:     t.group.setup.Keys,
-		Leader:   func() string { return t.inst.Addrs[t.leader] },
-		Prepared: func(done int) {
-			if time.Since(last) >= loadProgressInterval && t.group.setup.Keys > workload.Keys {
-				last = time.Now()
-				r.say("%s: %d of %d keys loaded", t.found.Name, done, t.group.setup.Keys)
-			}
-		},
+		Addrs:      t.inst.Addrs,
+		Clusters:   t.group.setup.Clusters,
+		Keys:       t.group.setup.Keys,
+		ValueBytes: t.group.setup.ValueBytes,
+		Leader:     func() string { return t.inst.Addrs[t.leader] },
 	})
 	return err
+}
+
+func (t *target) serversKey() serversKey {
+	key := serversKey{system.Program(t.found.Name), t.group.setup, t.group.part == report.Scale}
+	if key.name == system.Etcd {
+		key.setup.Partitions = 1 // Groups that differ only in Kahuna's partitions share one cluster.
+	}
+	return key
 }
 
 // servers starts a system's servers unless they are running.
@@ -140,9 +145,7 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	s.Name, s.Nodes, s.Partitions = key.name, key.setup.Nodes*max(1, key.setup.Clusters), key.setup.Partitions
 	s.Clusters, s.OneCore = key.setup.Clusters, key.oneCore
 	s.NoSplits, s.RoundTrip = !key.setup.Splits, key.setup.RoundTrip
-	if system.HasTwoPartitions(key.name) {
-		s.Partitions = 2
-	}
+	s.MemoryBytes = key.setup.MemoryBytes
 	parent, err := os.MkdirTemp(r.dir, "cluster")
 	if err != nil {
 		return nil, err
@@ -155,18 +158,28 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	return inst, nil
 }
 
-// settle waits concurrently until each new Kahuna cluster has a stable, balanced layout.
-func (r *stageRun) settle(ctx context.Context) {
+// settle waits until a new Kahuna cluster has a stable, balanced layout.
+func (t *target) settle(ctx context.Context) error {
+	if !t.inst.HasLayout() || t.group.setup.Nodes == 1 {
+		return nil
+	}
+	_, err := t.inst.Balance(ctx, stableFor)
+	return err
+}
+
+// onEachCluster calls do concurrently with the first target of each cluster. If it fails, all targets of that cluster
+// are lost.
+func (r *stageRun) onEachCluster(ctx context.Context, do func(*target, context.Context) error) {
 	results := map[*system.Instance]*error{}
-	var waiting sync.WaitGroup
-	for key, inst := range r.running {
-		if inst.HasLayout() && key.setup.Nodes > 1 {
+	var running sync.WaitGroup
+	for _, t := range r.targets {
+		if !t.lost && results[t.inst] == nil {
 			err := new(error)
-			results[inst] = err
-			waiting.Go(func() { _, *err = inst.Balance(ctx, stableFor) })
+			results[t.inst] = err
+			running.Go(func() { *err = do(t, ctx) })
 		}
 	}
-	waiting.Wait()
+	running.Wait()
 	for _, t := range r.targets {
 		if err := results[t.inst]; err != nil && *err != nil && ctx.Err() == nil {
 			r.lose(t, *err)
@@ -175,38 +188,28 @@ func (r *stageRun) settle(ctx context.Context) {
 }
 
 // stop stops all systems, even if one fails to stop. It may be called again.
-func (r *stageRun) stop() error {
+func (r *stageRun) stop() {
 	for _, t := range r.targets {
 		_ = t.driver.Close() // its connections end with the server anyway
 	}
 	r.targets = nil
-	var errs []error
 	for _, inst := range r.running {
-		errs = append(errs, inst.Stop())
+		if err := inst.Stop(); err != nil {
+			r.say("warning: removing the data of %s failed: %v", inst.System.Name, err)
+		}
 	}
 	clear(r.running)
-	return errors.Join(errs...)
 }
 
-// prepare writes the keys of each cluster once.
-func (r *stageRun) prepare(ctx context.Context) {
-	loaded := map[*system.Instance]bool{}
-	for _, t := range r.targets {
-		if t.lost || loaded[t.inst] {
-			continue
-		}
-		began := time.Now()
-		_, err := t.arrange(ctx)
-		if err == nil {
-			err = t.driver.Prepare(ctx)
-		}
-		if err != nil && ctx.Err() == nil {
-			r.lose(t, fmt.Errorf("load the keys: %w", err))
-		}
-		if loaded[t.inst] = err == nil; err == nil && t.group.setup.Keys > workload.Keys {
-			r.say("%s: loaded %d keys in %.1f s", t.found.Name, t.group.setup.Keys, time.Since(began).Seconds())
-		}
+// prepare writes the keys of the target's cluster.
+func (t *target) prepare(ctx context.Context) error {
+	if _, err := t.arrange(ctx); err != nil {
+		return err
 	}
+	if err := t.driver.Prepare(ctx); err != nil {
+		return fmt.Errorf("load the keys: %w", err)
+	}
+	return nil
 }
 
 // arrange waits until a Kahuna cluster is balanced, or only placed if it chooses its own partitions. It directs

@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster collects a version no sooner than ten minutes after its replacement. The part "sustained"
-// therefore runs its load twice: before all other parts, and after them with a retention equal to the
+// therefore runs its load twice: before all other parts, and later with a retention equal to the
 // time in between. During the second pass the cluster collects what the first one has replaced, at
 // the rate at which it was written.
 
@@ -60,6 +60,18 @@ func (r *sustainedRun) target(ctx context.Context) *target {
 func planCollection(firstPass, now time.Time) (start time.Time, retention time.Duration) {
 	retention = max(retentionMin, now.Add(retentionDelay).Sub(firstPass)-collectionLag)
 	return firstPass.Add(retention + collectionLag), retention
+}
+
+// due reports whether the second pass would wait only for the cluster to act on its retention.
+func (r *sustainedRun) due() bool {
+	return r.options.noCollection || time.Since(r.began)+retentionDelay >= retentionMin+collectionLag
+}
+
+// finish runs the second pass and stops the cluster.
+func (r *sustainedRun) finish(ctx context.Context) {
+	r.collect(ctx)
+	r.measureEnd()
+	r.stop()
 }
 
 // collect runs the second pass.

@@ -65,7 +65,6 @@ func runRound(t *testing.T, r *round.Round, fault nemesis.Fault) {
 	t.Logf("%d operations checked: %s", r.Load.Checked(), r.Load.Counts())
 }
 
-
 // launchWith starts a cluster for the test.
 func launchWith(t *testing.T, o framework.ClusterConfig) *framework.Cluster {
 	t.Helper()

@@ -27,12 +27,16 @@ type Worker interface {
 // Tally counts the operations of one call of Do.
 type Tally struct {
 	right, wrong uint64
+	conflicts    uint64
 	firstWrong   string
 	latencies    []time.Duration
 }
 
 // Right counts one operation with the right reply.
 func (t *Tally) Right() { t.right++ }
+
+// Conflict counts one transaction that the server has aborted. That is neither an operation nor an error.
+func (t *Tally) Conflict() { t.conflicts++ }
 
 // Took counts one right operation that has a latency of its own, rather than that of the call.
 func (t *Tally) Took(latency time.Duration) { t.latencies = append(t.latencies, latency) }
@@ -78,6 +82,7 @@ var ErrNoReply = errors.New("load: still no reply")
 // that of the pipeline.
 type Result struct {
 	Right, Wrong uint64
+	Conflicts    uint64
 	All          uint64 // the right operations, including those before and after the measured time
 	Elapsed      time.Duration
 	Latency      *hist.Histogram
@@ -183,6 +188,7 @@ func (p *part) run(w Worker, s *schedule, pace pace) {
 			}
 			p.result.Right += t.right + uint64(len(t.latencies))
 			p.result.Wrong += t.wrong
+			p.result.Conflicts += t.conflicts
 			p.latency.Record(now.Sub(before), t.right)
 			s.count(p.result.Series, now, t.right)
 		}
@@ -223,6 +229,7 @@ func sum(parts []part, elapsed time.Duration, series []uint64) Result {
 		total.Right += r.Right
 		total.All += r.All
 		total.Wrong += r.Wrong
+		total.Conflicts += r.Conflicts
 		for at, n := range r.Series {
 			total.Series[at] += n
 		}

@@ -19,13 +19,13 @@ type etcd struct {
 
 // Etcd returns a Connect that spreads the clients over the given nodes.
 func Etcd(addrs []string) Connect {
-	return func(n int, near string) (Session, error) {
+	return func(n int, leased bool) (Session, error) {
 		c, err := clientv3.New(clientv3.Config{Endpoints: []string{addrs[n%len(addrs)]}, DialTimeout: callTimeout, Logger: zap.NewNop()})
 		if err != nil {
 			return nil, err
 		}
 		s := &etcd{Client: c, ctx: c.Ctx()}
-		if near == "" {
+		if !leased {
 			return s, nil
 		}
 		s.session, err = concurrency.NewSession(c, concurrency.WithTTL(int(sessionTTL.Seconds())))

@@ -17,7 +17,7 @@ const (
 
 var sessionMilli = fmt.Sprint(sessionTTL.Milliseconds())
 
-// kahuna is a connection and a lease.
+// kahuna is a connection and a lease. It grants the lease, and names its holder, as package client does by default.
 type kahuna struct {
 	conn         *wire.Conn
 	owner, lease string
@@ -25,16 +25,16 @@ type kahuna struct {
 
 // Kahuna returns a Connect that spreads the clients over the given nodes.
 func Kahuna(addrs []string) Connect {
-	return func(n int, near string) (Session, error) {
+	return func(n int, leased bool) (Session, error) {
 		conn, err := wire.Dial(addrs[n%len(addrs)], callTimeout)
 		if err != nil {
 			return nil, err
 		}
 		s := &kahuna{conn: conn, owner: fmt.Sprint("client.", n)}
-		if near == "" {
+		if !leased {
 			return s, nil
 		}
-		lease, err := s.do("LEASE", "GRANT", sessionMilli, "NEAR", near)
+		lease, err := s.do("LEASE", "GRANT", sessionMilli)
 		if err != nil {
 			conn.Close()
 			return nil, err
@@ -60,26 +60,32 @@ func (s *kahuna) run(args ...string) error {
 
 func (s *kahuna) Lock(name string, onSession bool) (Hold, error) {
 	args := []string{"LOCK", name, s.owner, sessionMilli, "WAIT", sessionMilli}
+	var asHolder []string
 	if onSession {
-		args = []string{"LOCK", name, s.owner, "0", "WAIT", sessionMilli, "LEASE", s.lease}
+		asHolder = []string{"LEASE", s.lease, "HOLDER", "0"}
+		args = append([]string{"LOCK", name, s.owner, "0", "WAIT", sessionMilli}, asHolder...)
 	}
 	token, err := s.do(args...)
 	if err != nil {
 		return nil, err
 	}
-	return kahunaHold{s, name, strconv.FormatInt(token.Int, 10)}, nil
+	return kahunaHold{s, name, strconv.FormatInt(token.Int, 10), asHolder}, nil
 }
 
 type kahunaHold struct {
 	s           *kahuna
 	name, token string
+	// asHolder has the options of a hold on the lease. It is nil for other holds.
+	asHolder []string
 }
 
 func (h kahunaHold) Put(key, value string) error {
 	return h.s.run("KSET", key, value, "IFHELD", h.name, h.token)
 }
 
-func (h kahunaHold) Unlock() error { return h.s.run("UNLOCK", h.name, h.s.owner, "TOKEN", h.token) }
+func (h kahunaHold) Unlock() error {
+	return h.s.run(append([]string{"UNLOCK", h.name, h.s.owner, "TOKEN", h.token}, h.asHolder...)...)
+}
 
 func (s *kahuna) Get(key string) (string, int64, error) {
 	r, err := s.do("KGET", key, "META")

@@ -44,8 +44,8 @@ type Hold interface {
 // errRefused means that a condition failed that no other client can have made false.
 var errRefused = errors.New("the condition of a write failed")
 
-// Connect opens the session of client n. The session's own names begin with near.
-type Connect func(n int, near string) (Session, error)
+// Connect opens the session of client n. A client that only watches and writes needs no lease.
+type Connect func(n int, leased bool) (Session, error)
 
 // Recipe is one workload.
 type Recipe struct {
@@ -89,9 +89,8 @@ var All = []Recipe{
 		}
 		return c.CompareAndSet(c.key, next, version)
 	}),
-	watching("watch-1", "One watcher, 200 writes a second", 1, 1, 200),
-	watching("watch-200", "200 watchers of one key, 20 writes a second", 1, 200, 20),
-	watching("watch-500", "500 watchers of a key each, 200 writes a second", 500, 1, 200),
+	watching("watch-1", "One watcher, 200 writes a second", 1, 200),
+	watching("watch-200", "200 watchers of one key, 20 writes a second", 200, 20),
 }
 
 // client is a worker that repeats one operation on a lock and a key.
@@ -102,19 +101,19 @@ type client struct {
 	operation func(*client) error
 }
 
-// locking returns a recipe whose clients have one lock and one key, either each or together. Both have
-// the same hash tag, as the guide recommends for names that are used together.
+// locking returns a recipe whose clients have one lock and one key, either each or together. The names have
+// no hash tag, so they may lie in different partitions.
 func locking(id, title string, shared bool, operation func(*client) error) Recipe {
 	return Recipe{ID: id, Title: title, Worker: func(connect Connect, n int) (load.Worker, error) {
-		tag := fmt.Sprintf("{%s.%d}", id, n)
+		prefix := fmt.Sprint(id, ".", n)
 		if shared {
-			tag = "{" + id + "}"
+			prefix = id
 		}
-		s, err := connect(n, tag)
+		s, err := connect(n, true)
 		if err != nil {
 			return nil, err
 		}
-		c := &client{Session: s, lock: tag + ".lock", key: tag + ".key", operation: operation}
+		c := &client{Session: s, lock: prefix + ".lock", key: prefix + ".key", operation: operation}
 		if err := s.Create(c.key, "0"); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}

@@ -27,7 +27,7 @@ type memorySession struct {
 
 func connectMemory(written func(string) string) Connect {
 	m := &memory{values: map[string]string{}, watches: map[string][]chan string{}, written: written}
-	return func(int, string) (Session, error) { return memorySession{m, make(chan struct{})}, nil }
+	return func(int, bool) (Session, error) { return memorySession{m, make(chan struct{})}, nil }
 }
 
 func (s memorySession) Lock(string, bool) (Hold, error)            { return s, nil }

@@ -10,15 +10,12 @@ import (
 	"kahuna/tests/bench/load"
 )
 
-// watching returns a recipe in which one writer changes keys in turn, at most rate times a second. It
+// watching returns a recipe in which one writer changes a key, at most rate times a second. It
 // begins a write only when all watchers have the previous one.
-func watching(id, title string, keys, watchersPerKey, rate int) Recipe {
+func watching(id, title string, count, rate int) Recipe {
 	return Recipe{ID: id, Title: title, Watch: true, Worker: func(connect Connect, _ int) (load.Worker, error) {
-		w := &watchers{perKey: watchersPerKey, interval: time.Second / time.Duration(rate),
-			deliveries: make(chan delivery, keys*watchersPerKey), closed: make(chan struct{})}
-		for k := range keys {
-			w.keys = append(w.keys, fmt.Sprint(id, ".", k))
-		}
+		w := &watchers{key: id, count: count, interval: time.Second / time.Duration(rate),
+			deliveries: make(chan delivery, count), closed: make(chan struct{})}
 		if err := w.start(connect); err != nil {
 			return nil, errors.Join(err, w.Close())
 		}
@@ -26,10 +23,10 @@ func watching(id, title string, keys, watchersPerKey, rate int) Recipe {
 	}}
 }
 
-// watchers is a worker that consists of a writer and the watchers of its keys.
+// watchers is a worker that consists of a writer and the watchers of its key.
 type watchers struct {
-	keys       []string
-	perKey     int
+	key        string
+	count      int
 	interval   time.Duration
 	sessions   []Session // The first is the writer's.
 	deliveries chan delivery
@@ -42,43 +39,40 @@ type watchers struct {
 
 // delivery is what one watcher has received.
 type delivery struct {
-	key, value string
-	at         time.Time
-	err        error
+	value string
+	at    time.Time
+	err   error
 }
 
 func (w *watchers) start(connect Connect) error {
-	for n := range 1 + len(w.keys)*w.perKey {
-		s, err := connect(n, "")
+	for n := range 1 + w.count {
+		s, err := connect(n, false)
 		if err != nil {
 			return err
 		}
 		w.sessions = append(w.sessions, s)
 	}
-	for _, key := range w.keys {
-		if err := w.sessions[0].Create(key, "0"); err != nil {
-			return err
-		}
+	if err := w.sessions[0].Create(w.key, "0"); err != nil {
+		return err
 	}
-	for n, s := range w.sessions[1:] {
-		key := w.keys[n%len(w.keys)]
-		if _, _, err := s.Get(key); err != nil { // The watcher's node then has the key.
+	for _, s := range w.sessions[1:] {
+		if _, _, err := s.Get(w.key); err != nil { // The watcher's node then has the key.
 			return err
 		}
-		next, err := s.Watch(key)
+		next, err := s.Watch(w.key)
 		if err != nil {
 			return err
 		}
-		w.running.Go(func() { w.follow(key, next) })
+		w.running.Go(func() { w.follow(next) })
 	}
 	return nil
 }
 
-func (w *watchers) follow(key string, next func() (string, error)) {
+func (w *watchers) follow(next func() (string, error)) {
 	for {
 		value, err := next()
 		select {
-		case w.deliveries <- delivery{key, value, time.Now(), err}:
+		case w.deliveries <- delivery{value, time.Now(), err}:
 		case <-w.closed:
 			return
 		}
@@ -89,20 +83,20 @@ func (w *watchers) follow(key string, next func() (string, error)) {
 func (w *watchers) Do(t *load.Tally) error {
 	time.Sleep(time.Until(w.due))
 	w.writes++
-	key, value := w.keys[w.writes%len(w.keys)], strconv.Itoa(w.writes)
+	value := strconv.Itoa(w.writes)
 	began := time.Now()
 	w.due = began.Add(w.interval)
-	if err := w.sessions[0].Put(key, value); err != nil {
+	if err := w.sessions[0].Put(w.key, value); err != nil {
 		return err
 	}
-	for range w.perKey {
+	for range w.count {
 		select {
 		case d := <-w.deliveries:
 			if d.err != nil {
 				return d.err
 			}
-			if d.key != key || d.value != value {
-				return fmt.Errorf("the watcher of %s received %q after %s was set to %q", d.key, d.value, key, value)
+			if d.value != value {
+				return fmt.Errorf("a watcher of %s received %q after the key was set to %q", w.key, d.value, value)
 			}
 			t.Took(d.at.Sub(began))
 		case <-w.closed:

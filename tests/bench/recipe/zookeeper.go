@@ -18,7 +18,7 @@ const anyVersion = -1
 
 // ZooKeeper returns a Connect that spreads the clients over the given nodes.
 func ZooKeeper(addrs []string) Connect {
-	return func(n int, _ string) (Session, error) {
+	return func(n int, _ bool) (Session, error) {
 		conn, _, err := zk.Connect([]string{addrs[n%len(addrs)]}, sessionTTL, zk.WithLogger(log.New(io.Discard, "", 0)))
 		return zooKeeper{conn}, err
 	}

@@ -10,8 +10,8 @@ import (
 // writeBaseline compares each Kahuna cell with that of the baseline, if the run has one.
 func (r *Run) writeBaseline(b *strings.Builder) {
 	var rows strings.Builder
-	for _, part := range partTitles {
-		for _, one := range r.Part(part[0]) {
+	for _, part := range sections {
+		for _, one := range r.Part(part.part) {
 			for _, c := range one.Cells {
 				if system.Program(c.System) == system.Kahuna {
 					writeRatios(&rows, one.Setup, "`"+c.ID+"`", c, one.Cell(system.Counterpart(c.System, system.Baseline), c.ID))

@@ -14,27 +14,23 @@ var peers = []string{system.ZooKeeper, system.Etcd}
 // writeRecipes writes the rates of the recipes and the delays of the watchers. The first report has
 // the peers.
 func writeRecipes(b *strings.Builder, reports []*Report) {
-	fmt.Fprintf(b, "### Recipes\n\nMedian of %s of %g s. A ratio compares Kahuna with the better peer.\n\n",
-		count(reports[0].Rounds, "round"), reports[0].SecondsS)
 	writeRecipeTable(b, reports, false)
 	b.WriteString("Milliseconds from the start of a write until a watcher has it, as the median and the 99th percentile:\n\n")
 	writeRecipeTable(b, reports, true)
+	if s := reports[0].System(system.ZooKeeper); s != nil && s.Warmup != nil {
+		fmt.Fprintf(b, "ZooKeeper's rate was %s.\n\n", s.Warmup)
+	}
 }
 
 func writeRecipeTable(b *strings.Builder, reports []*Report, watch bool) {
-	header, alignment := []string{"Recipe"}, []string{"---"}
+	header := []string{"Recipe"}
 	for _, r := range reports {
 		header = append(header, count(r.Partitions, "partition"))
 	}
 	for _, peer := range peers {
 		header = append(header, ProgramTitle(peer))
 	}
-	header = append(header, "Ratios")
-	for range header[1:] {
-		alignment = append(alignment, "--:")
-	}
-	row(b, header...)
-	row(b, alignment...)
+	writeHeader(b, 1, append(header, "Ratios")...)
 	show, metric := (*Cell).rateAndCPU, OpsPerSecond
 	if watch {
 		show, metric = (*Cell).delays, P50Ms

@@ -3,6 +3,7 @@
 package report
 
 import (
+	"fmt"
 	"slices"
 
 	"kahuna/tests/bench/system"
@@ -24,12 +25,9 @@ const (
 	ClientCPU    Metric = "client_cpu_us_per_op"  // the bench itself
 	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
 	Syncs        Metric = "fsyncs_per_op"
-	// These count the events of all nodes of Kahuna.
-	AllSyncs   Metric = "all_fsyncs_per_op"
-	PeerCalls  Metric = "peer_calls_per_op"
-	EntryOps   Metric = "ops_per_entry"
-	Operations Metric = "operations"
-	Errors     Metric = "errors" // error replies and wrong ones
+	Conflicts    Metric = "conflicts" // transactions that the server has aborted
+	Operations   Metric = "operations"
+	Errors       Metric = "errors" // error replies and wrong ones
 )
 
 // Metrics are the figures of one round, or their medians.
@@ -59,7 +57,7 @@ func (r *Round) Validate() {
 	case r.Failure != "":
 	case wrong > maxErrorPart*(done+wrong):
 		r.Failure = "too many errors, the first: " + r.Note
-	case done == 0:
+	case done+r.Metrics[Conflicts] == 0:
 		r.Failure = "no operation was done"
 	}
 }
@@ -128,6 +126,25 @@ type System struct {
 	IdleCPUPercent float64 `json:"idle_cpu_percent"` // of one core
 	IdleKnown      bool    `json:"idle_known"`       // the two idle figures were measured
 	EndRSSMiB      float64 `json:"end_rss_mib,omitempty"`
+	// Warmup is nil if the system had none, or shares the servers of a system that had.
+	Warmup *Warmup `json:"warmup,omitempty"`
+}
+
+// Warmup describes the load that a system had before its rounds.
+type Warmup struct {
+	Seconds float64 `json:"seconds"`
+	// Speeds has the speed of each lap through the workloads. Only their ratios have a meaning.
+	Speeds []float64 `json:"speeds"`
+	// Level is false if the time limit ended the warm-up.
+	Level bool `json:"level"`
+}
+
+// String describes the rate, for example "level after 120 s of load".
+func (w *Warmup) String() string {
+	if w.Level {
+		return fmt.Sprintf("level after %.0f s of load", w.Seconds)
+	}
+	return fmt.Sprintf("not yet level after %.0f s of load", w.Seconds)
 }
 
 // Machine describes the machine of a run.

@@ -11,24 +11,27 @@ import (
 
 // The parts of a run, as named in --parts.
 const (
-	Recipes    = "recipes"
-	Compare    = "compare"
-	Partitions = "partitions"
-	Scale      = "scale"
-	Delay      = "delay"
-	Keys       = "keys"
-	Sustained  = "sustained"
+	Recipes     = "recipes"
+	Compare     = "compare"
+	Partitions  = "partitions"
+	Scale       = "scale"
+	Delay       = "delay"
+	Stores      = "stores"
+	Pessimistic = "pessimistic"
+	Sustained   = "sustained"
 )
 
 // Setup describes the clusters of a report.
 type Setup struct {
 	Nodes int `json:"nodes"`
 	// Clusters, if it is not 0, is the number of independent clusters with this setup that run at once.
-	Clusters   int           `json:"clusters,omitempty"`
-	Partitions int           `json:"partitions"` // at the start
-	Keys       int           `json:"keys"`
-	RoundTrip  time.Duration `json:"round_trip_ns,omitempty"` // added between the nodes
-	Splits     bool          `json:"splits"`                  // Kahuna may split and merge partitions
+	Clusters    int           `json:"clusters,omitempty"`
+	Partitions  int           `json:"partitions"` // at the start
+	Keys        int           `json:"keys"`
+	ValueBytes  int           `json:"value_bytes,omitempty"`   // 0: workload.ValueBytes
+	MemoryBytes int           `json:"memory_bytes,omitempty"`  // Kahuna's budget; 0: its default
+	RoundTrip   time.Duration `json:"round_trip_ns,omitempty"` // added between the nodes
+	Splits      bool          `json:"splits"`                  // Kahuna may split and merge partitions
 }
 
 // String describes the setup, for example "3 nodes, 1 partition, 10,000 keys".
@@ -40,11 +43,18 @@ func (s Setup) String() string {
 	if s.Splits {
 		text += " at the start"
 	}
-	text += ", " + count(s.Keys, "key")
+	text += ", " + s.store()
 	if s.RoundTrip > 0 {
 		text += ", " + s.roundTrip() + " round trip"
 	}
 	return text
+}
+
+func (s Setup) store() string {
+	if s.ValueBytes == 0 {
+		return count(s.Keys, "key")
+	}
+	return count(s.Keys, "key") + " of " + count(s.ValueBytes, "byte")
 }
 
 func (s Setup) roundTrip() string {
@@ -119,9 +129,14 @@ func (r *Run) Failures() (out []string) {
 	return out
 }
 
-// Warnings lists the rounds during which partitions or leaders changed.
+// Warnings lists the systems that may not have been warm, and the rounds during which partitions or leaders changed.
 func (r *Run) Warnings() (out []string) {
 	for _, one := range r.Reports {
+		for _, s := range one.Systems {
+			if s.Warmup != nil && !s.Warmup.Level {
+				out = append(out, fmt.Sprintf("%s, %s: the rate was %s", one.Setup, s.Name, s.Warmup))
+			}
+		}
 		for _, c := range one.allCells() {
 			for n, round := range c.Rounds {
 				if round.LayoutChange != "" {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kahuna/tests/bench/system"
+	"kahuna/tests/bench/workload"
 )
 
 // ScaleLabel names the cluster and the clients of a row of the part Scale.
@@ -23,25 +24,35 @@ func (r Row) ScaleLabel() string {
 // capacity returns the capacity of a cell's cluster, relative to that of the best control with the same clients and
 // workload. A capacity is the inverse of the busiest node's CPU time per operation. It returns 0 if a cell is missing.
 func capacity(c *Cell, reports []*Report) float64 {
+	if !c.OK() {
+		return 0
+	}
 	var controls []float64
 	for _, r := range reports {
 		if r.Clusters > 0 {
 			controls = append(controls, r.Median(c.System, c.ID, BusiestCPU))
 		}
 	}
-	if !c.OK() || c.Median[BusiestCPU] == 0 || len(controls) == 0 {
+	if c.Median[BusiestCPU] == 0 || len(controls) == 0 {
 		return 0
 	}
 	return slices.Min(controls) / c.Median[BusiestCPU]
 }
 
-// writeScale writes the mean capacity of each large cluster, and then the figures of all cells.
+// scaleWorkloads are the columns of the table of capacities.
+var scaleWorkloads = []string{workload.IDSet, workload.IDGet, workload.IDLock}
+
+// writeScale writes the capacities of each large cluster.
 func writeScale(b *strings.Builder, reports []*Report) {
-	row(b, "Cluster and clients", "Partitions", "Capacity")
-	row(b, "---", "--:", "--:")
+	header := []string{"Cluster and clients", "Partitions"}
+	for _, id := range scaleWorkloads {
+		header = append(header, "`"+id+"`")
+	}
+	writeHeader(b, 1, append(header, "Mean")...)
 	for _, r := range reports {
 		if r.Clusters == 0 {
-			writeMeanCapacities(b, r, reports)
+			writeCapacities(b, r, system.KahunaRouted, reports)
+			writeCapacities(b, r, system.Kahuna, reports)
 		}
 	}
 	b.WriteByte('\n')
@@ -50,37 +61,26 @@ func writeScale(b *strings.Builder, reports []*Report) {
 			fmt.Fprintf(b, "With default settings, the layout last changed after %.0f s of load.\n\n", r.GrownS)
 		}
 	}
-	row(b, "Cluster and clients", "Workload", "All nodes", "Busiest node", "Capacity", "Commands per entry", "Syncs", "Calls")
-	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 6)...)...)
-	for _, r := range Rows(reports...) {
-		c := r.Cells[0]
-		if !c.OK() {
-			row(b, r.ScaleLabel(), "`"+c.ID+"`", "FAILED", "", "", "", "", "")
-			continue
-		}
-		row(b, r.ScaleLabel(), "`"+c.ID+"`", c.show(ServerCPU), c.show(BusiestCPU), positive(capacity(c, reports)),
-			c.show(EntryOps), c.show(AllSyncs), c.show(PeerCalls))
-	}
-	b.WriteByte('\n')
 }
 
-// writeMeanCapacities writes a row for each kind of clients, with the mean over the workloads.
-func writeMeanCapacities(b *strings.Builder, r *Report, reports []*Report) {
-	for _, name := range []string{system.KahunaRouted, system.Kahuna} {
-		cells := slices.DeleteFunc(slices.Clone(r.Cells), func(c *Cell) bool { return c.System != name })
-		if len(cells) == 0 {
-			continue
-		}
-		mean := 0.0
-		for _, c := range cells {
-			one := capacity(c, reports)
-			if one == 0 {
-				mean = 0
-				break
-			}
-			mean += one / float64(len(cells))
-		}
-		all := Row{Setup: r.Setup, Cells: cells}
-		row(b, all.ScaleLabel(), all.partitions(), positive(mean))
+// writeCapacities writes the row of one kind of clients. It has a mean only if it has all workloads.
+func writeCapacities(b *strings.Builder, r *Report, name string, reports []*Report) {
+	cells := slices.DeleteFunc(slices.Clone(r.Cells), func(c *Cell) bool { return c.System != name })
+	if len(cells) == 0 {
+		return
 	}
+	all := Row{Setup: r.Setup, Cells: cells}
+	line := []string{all.ScaleLabel(), all.partitions()}
+	sum, complete := 0.0, true
+	for _, id := range scaleWorkloads {
+		one := capacity(r.Cell(name, id), reports)
+		line = append(line, positive(one))
+		sum += one
+		complete = complete && one > 0
+	}
+	mean := "-"
+	if complete {
+		mean = number(sum / float64(len(scaleWorkloads)))
+	}
+	row(b, append(line, mean)...)
 }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,8 +9,19 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// partTitles are the headings of the parts that have a table of cells, in order.
-var partTitles = [][2]string{{Compare, "One and three nodes"}, {Scale, "Scale-out"}, {Keys, "Many keys"}, {Delay, "Delay between nodes"}}
+// sections lists the parts that have rounds, with their headings in docs/benchmarks.md.
+var sections = []struct {
+	part, title string
+	write       func(*strings.Builder, []*Report)
+}{
+	{Recipes, "Recipes", writeRecipes},
+	{Compare, "One and three nodes", writeRows},
+	{Stores, "Larger values and stores", writeStores},
+	{Pessimistic, "Pessimistic transactions", writePessimistic},
+	{Partitions, "What partitions cost", writePartitions},
+	{Scale, "Scale-out", writeScale},
+	{Delay, "Delay between nodes", writeRows},
+}
 
 // programs are the columns of a summary table, in order. A baseline appears only in the details.
 var programs = []string{system.Kahuna, system.Redis, system.Etcd}
@@ -96,79 +108,105 @@ func (r Row) partitions() string {
 func (r *Run) writeSummary(b *strings.Builder) {
 	b.WriteString("Each system's column has operations per second and, in brackets, the CPU time of all its servers per\n" +
 		"operation in microseconds. The disk bytes and latencies are Kahuna's.\n\n")
-	if reports := r.Part(Recipes); len(reports) > 0 {
-		writeRecipes(b, reports)
-	}
-	for _, part := range partTitles {
-		reports := r.Part(part[0])
-		if rows := Rows(reports...); len(rows) > 0 {
-			fmt.Fprintf(b, "### %s\n\nMedian of %s of %g s.\n\n", part[1], count(reports[0].Rounds, "round"), reports[0].SecondsS)
-			if part[0] == Scale {
-				writeScale(b, reports)
-				continue
-			}
-			writeRows(b, part[0], rows)
-			writeIdle(b, reports[0].System(system.Kahuna))
+	for _, s := range sections {
+		if reports := r.Part(s.part); len(Rows(reports...)) > 0 {
+			fmt.Fprintf(b, "### %s\n\nMedian of %s of %g s.\n\n", s.title, count(reports[0].Rounds, "round"), reports[0].SecondsS)
+			s.write(b, reports)
 		}
-	}
-	if reports := r.Part(Partitions); len(reports) == 2 {
-		writePartitions(b, reports[0], reports[1])
 	}
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}
 }
 
-// varied returns the title and the value of the setting that a part varies.
-func varied(part string, s Setup) (title, value string) {
-	switch part {
-	case Keys:
-		return "Keys", thousands(int64(s.Keys))
-	case Delay:
-		return "Round trip", s.roundTrip()
+// writeRows writes a table for each report, with a row for each workload.
+func writeRows(b *strings.Builder, reports []*Report) {
+	for _, one := range reports {
+		rows := Rows(one)
+		columns := Programs(rows)
+		header := []string{"Workload", "Clients"}
+		for _, program := range columns {
+			header = append(header, ProgramTitle(program))
+		}
+		fmt.Fprintf(b, "%s:\n\n", one.Setup)
+		writeHeader(b, 2, append(header, "Disk bytes", "Median ms", "p99 ms")...)
+		for _, r := range rows {
+			row(b, r.figures(columns)...)
+		}
+		b.WriteByte('\n')
+		writeIdle(b, one.System(system.Kahuna))
 	}
-	return "Nodes", fmt.Sprint(s.Nodes)
 }
 
-func writeRows(b *strings.Builder, part string, rows []Row) {
-	columns := Programs(rows)
-	title, _ := varied(part, Setup{})
-	header := []string{title, "Partitions", "Workload", "Clients"}
-	for _, program := range columns {
-		header = append(header, ProgramTitle(program))
+func (r Row) figures(programs []string) []string {
+	line := []string{"`" + r.Cells[0].ID + "`", r.clients()}
+	for _, program := range programs {
+		line = append(line, r.Cell(program).rateAndCPU())
 	}
-	header = append(header, "Disk bytes", "Median ms", "p99 ms")
-	row(b, header...)
-	row(b, append([]string{"--:", "--:", "---", "---"}, slices.Repeat([]string{"--:"}, len(header)-4)...)...)
-	for _, r := range rows {
-		_, value := varied(part, r.Setup)
-		line := []string{value, r.partitions(), "`" + r.Cells[0].ID + "`", r.clients()}
-		for _, program := range columns {
-			line = append(line, r.Cell(program).rateAndCPU())
+	if c := r.Cell(system.Kahuna); c.OK() {
+		return append(line, c.diskBytes(), c.show(P50Ms), c.show(P99Ms))
+	}
+	return append(line, "", "", "")
+}
+
+// writeStores compares Kahuna with etcd on each store.
+func writeStores(b *strings.Builder, reports []*Report) {
+	writeHeader(b, 2, "Store", "Workload", "Kahuna", "etcd", "Ratio", "Kahuna's latency", "etcd's latency")
+	for _, r := range Rows(reports...) {
+		own, peer := r.Cell(system.Kahuna), r.Cell(system.Etcd)
+		row(b, r.Setup.store(), "`"+r.Cells[0].ID+"`", own.rateAndCPU(), peer.rateAndCPU(), rateRatio(own, peer), own.delays(), peer.delays())
+	}
+	b.WriteByte('\n')
+}
+
+// writePessimistic has a column for each build, with its commits per second and its share of conflicts.
+func writePessimistic(b *strings.Builder, reports []*Report) {
+	r := reports[0]
+	header := []string{"Workload"}
+	for _, s := range r.Systems {
+		header = append(header, cmp.Or(ProgramTitle(s.Name), s.Name))
+	}
+	writeHeader(b, 1, header...)
+	for _, one := range Rows(r) {
+		line := []string{one.Cells[0].Title}
+		for _, s := range r.Systems {
+			line = append(line, r.Cell(s.Name, one.Cells[0].ID).rateAndConflicts())
 		}
-		disk, p50, p99 := "", "", ""
-		if c := r.Cell(system.Kahuna); c.OK() {
-			disk, p50, p99 = c.diskBytes(), c.show(P50Ms), c.show(P99Ms)
-		}
-		row(b, append(line, disk, p50, p99)...)
+		row(b, line...)
 	}
 	b.WriteByte('\n')
 }
 
 // writePartitions compares a cluster that has one partition with one that has more.
-func writePartitions(b *strings.Builder, one, more *Report) {
-	fmt.Fprintf(b, "### What partitions cost\n\nMedian of %s of %g s.\n\n", count(one.Rounds, "round"), one.SecondsS)
-	row(b, "Workload", count(one.Partitions, "partition"), count(more.Partitions, "partition"), "Ratio")
-	row(b, "---", "--:", "--:", "--:")
+func writePartitions(b *strings.Builder, reports []*Report) {
+	one, more := reports[0], reports[1]
+	writeHeader(b, 1, "Workload", count(one.Partitions, "partition"), count(more.Partitions, "partition"), "Ratio")
 	for _, r := range Rows(one) {
 		c := r.Cells[0]
-		other, ratio := more.Cell(c.System, c.ID), "-"
-		if c.OK() && other.OK() {
-			ratio = fmt.Sprintf("%.2f", other.Median[OpsPerSecond]/c.Median[OpsPerSecond])
-		}
-		row(b, "`"+c.ID+"`", c.rateAndCPU(), other.rateAndCPU(), ratio)
+		other := more.Cell(c.System, c.ID)
+		row(b, "`"+c.ID+"`", c.rateAndCPU(), other.rateAndCPU(), rateRatio(other, c))
 	}
 	b.WriteByte('\n')
+}
+
+func rateRatio(c, divisor *Cell) string {
+	if !c.OK() || !divisor.OK() {
+		return "-"
+	}
+	return fmt.Sprintf("%.2f", c.Median[OpsPerSecond]/divisor.Median[OpsPerSecond])
+}
+
+// rateAndConflicts returns the median rate, and the share of conflicts among the attempts of all rounds.
+func (c *Cell) rateAndConflicts() string {
+	if !c.OK() {
+		return c.rateAndCPU()
+	}
+	var commits, conflicts float64
+	for _, r := range c.Rounds {
+		commits += r.Metrics[Operations]
+		conflicts += r.Metrics[Conflicts]
+	}
+	return fmt.Sprintf("%s; %.0f%%", c.show(OpsPerSecond), 100*conflicts/(commits+conflicts))
 }
 
 func (c *Cell) rateAndCPU() string {
@@ -200,8 +238,7 @@ func writeSustained(b *strings.Builder, r *Report) {
 	c := r.Sustained
 	line := Row{Setup: r.Setup, Cells: []*Cell{c}}
 	fmt.Fprintf(b, "### Sustained writes\n\n`%s` for %d s: %s; clients: %s.\n\n", c.ID, len(c.Rounds[0].Series), r.Setup, line.clients())
-	row(b, "Old versions", "Kahuna", "Disk bytes", "Slowest second", "Median ms", "p99 ms", "Max ms")
-	row(b, append([]string{"---"}, slices.Repeat([]string{"--:"}, 6)...)...)
+	writeHeader(b, 1, "Old versions", "Kahuna", "Disk bytes", "Slowest second", "Median ms", "p99 ms", "Max ms")
 	writePass(b, "accumulate", r.Sustained)
 	writePass(b, "are collected", r.Collecting)
 	b.WriteByte('\n')

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/tests/bench/system"
+	"kahuna/tests/bench/workload"
 )
 
 func withPartitions(c *Cell, counts ...int) *Cell {
@@ -20,8 +21,8 @@ func withPartitions(c *Cell, counts ...int) *Cell {
 
 func TestSummary(t *testing.T) {
 	r := sampleRun()
-	withPartitions(r.Reports[6].Cell(system.Kahuna, "get"), 3, 4)
-	r.Reports[6].Cell(system.Kahuna, "get").Rounds[1].LayoutChange = "a split"
+	withPartitions(r.Reports[4].Cell(system.Kahuna, "get"), 3, 4)
+	r.Reports[4].Cell(system.Kahuna, "get").Rounds[1].LayoutChange = "a split"
 	r.Reports = append(r.Reports,
 		&Report{Part: Scale, Setup: Setup{Nodes: 9}, Cells: []*Cell{withPartitions(cell(system.Baseline, "set", 7), 9)}},
 		&Report{Part: Partitions, Setup: Setup{Nodes: 3, Partitions: 1}, Cells: []*Cell{cell(system.Kahuna, "invoice", 200)}},
@@ -32,14 +33,17 @@ func TestSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| Nodes | Partitions | Workload | Clients | Kahuna | Redis | etcd | Disk bytes | Median ms | p99 ms |\n",
-		"| 1 |  | `set` | 50 | 850 (16.2) | 1,000 (16.2) |  | - | 0.500 | 1.25 |\n",
-		"| 3 |  | `set` | 50 at the leader | 1,400 (16.2) |  |  | - | 0.500 | 1.25 |\n",
-		"| 3 |  | `set` | 50 spread | 1,000 (16.2) |  |  | - | 0.500 | 1.25 |\n",
+		"| Workload | Clients | Kahuna | Redis | Disk bytes | Median ms | p99 ms |\n",
+		"| `set` | 50 | 850 (16.2) | 1,000 (16.2) | - | 0.500 | 1.25 |\n",
+		"| `set` | 50 at the leader | 1,400 (16.2) |  | - | 0.500 | 1.25 |\n",
+		"| `set` | 50 spread | 1,000 (16.2) |  | - | 0.500 | 1.25 |\n",
 		"An idle node uses 150 MiB of memory and 3.0% of a core.\n",
-		"| 9 nodes, 0 partitions, plain | `set` | 140 | - |",
-		"| 10,000,000 | 3 to 4 | `get` | 50 | 50.0 (16.2) | - | 0.500 | 1.25 |\n",
-		"| 20 ms |  | `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |  |\n",
+		"| 9 nodes, 0 partitions, plain | 3 to 4 |",
+		"| 10,000 keys of 4,000 bytes | `scan` | 100 (16.2) | 50.0 (16.2) | 2.00 | 0.500, 1.25 | 0.500, 1.25 |\n",
+		"| Workload | Kahuna | baseline |\n",
+		"| One client | 30.0; 25% | 0.00; 100% |\n",
+		"baseline: the rate was not yet level after 12 s of load\n",
+		"| `set-c1` | 1 at the leader | 48.0 (16.2) |  |  |  |\n",
 		"| Workload | 1 partition | 6 partitions | Ratio |\n",
 		"| `invoice` | 200 (16.2) | 50.0 (16.2) | 0.25 |\n",
 		"| accumulate | 100 (16.2) | 1,200 | 50 |",
@@ -71,12 +75,17 @@ func withMedian(c *Cell, m Metric, v float64) *Cell {
 	return c
 }
 
-// sampleRun returns a run with every part but the delay.
+// sampleRun returns a run with most parts.
 func sampleRun() *Run {
-	const k, kl, bl, el, k2 = system.Kahuna, system.KahunaLeader, system.BaselineLeader, system.EtcdLeader, system.KahunaTwo
+	const k, kl, bl, el = system.Kahuna, system.KahunaLeader, system.BaselineLeader, system.EtcdLeader
 	pass := func(name string, ops, bytes float64) *Cell {
 		c := withMedian(cell(name, "set-p16", ops), WrittenBytes, bytes)
 		c.Rounds[0].Series = []uint64{125, 50, 125}
+		return c
+	}
+	attempts := func(name string, commits, conflicts float64) *Cell {
+		c := NewCell(name, workload.Contentions()[0])
+		c.Add(Round{Metrics: Metrics{Operations: commits, OpsPerSecond: commits, Conflicts: conflicts}})
 		return c
 	}
 	scale := func(nodes int, cpu float64) *Report {
@@ -91,15 +100,14 @@ func sampleRun() *Run {
 		{Part: Compare, Setup: Setup{Nodes: 3}, Cells: []*Cell{
 			cell(bl, "set", 1000), cell(bl, "txn-1slot", 1000), cell(bl, "get", 1000),
 			cell(kl, "set", 1400), cell(kl, "txn-1slot", 1400), cell(kl, "get", 1500),
-			cell(el, "lock", 100), cell(el, "lock-hot", 100), cell(el, "seq", 100),
-			cell(kl, "lock", 400), cell(kl, "lock-hot", 1000), cell(kl, "seq", 2000),
-			cell(k, "get", 1000), cell(k, "snapshot", 770), cell(k, "set", 1000), cell(k, "set-scan", 800),
-			cell(system.Etcd, "txn-2slots", 100), cell(k2, "set", 1), cell(k2, "set-c1", 1),
-			withMedian(cell(k2, "txn-2slots", 100), P50Ms, 1.25), withMedian(cell(k2, "txn-2slots-c1", 1), P50Ms, 1.25)}},
+			cell(el, "lock", 100), cell(el, "seq", 100),
+			cell(kl, "lock", 400), cell(kl, "seq", 2000),
+			cell(k, "get", 1000), cell(k, "set", 1000)}},
 		{Part: Sustained, Sustained: pass(bl, 50, 3000), Collecting: pass(bl, 40, 6000)},
 		scale(3, 100), scale(9, 140),
-		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000}, Cells: []*Cell{cell(k, "get", 100), cell(k, "scan", 100)}},
-		{Part: Keys, Setup: Setup{Nodes: 1, Keys: 10_000_000}, Cells: []*Cell{cell(k, "get", 50), cell(k, "scan", 50)}},
+		{Part: Stores, Setup: Setup{Nodes: 1, Keys: 10_000, ValueBytes: 4000}, Cells: []*Cell{cell(k, "scan", 100), cell(system.Etcd, "scan", 50)}},
+		{Part: Pessimistic, Systems: []*System{{Name: k}, {Name: system.Baseline, Warmup: &Warmup{Seconds: 12}}},
+			Cells: []*Cell{attempts(k, 30, 10), attempts(system.Baseline, 0, 30)}},
 		{Part: Sustained, Sustained: pass(kl, 100, 1200), Collecting: pass(kl, 80, 1500)},
 	}}
 }

@@ -25,7 +25,7 @@ func (r *Run) Write(w io.Writer) error {
 		one.writeSystems(&b)
 		one.writeCells(&b)
 	}
-	writeList(&b, "The layout changed during these rounds:", r.Warnings())
+	writeList(&b, "Warnings:", r.Warnings())
 	writeList(&b, "FAILED:", r.Failures())
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -146,6 +146,12 @@ func thousands(n int64) string {
 		s = s[:at] + "," + s[at:]
 	}
 	return s
+}
+
+// writeHeader begins a table. Its first columns hold labels, and the others hold figures.
+func writeHeader(b *strings.Builder, labels int, titles ...string) {
+	row(b, titles...)
+	b.WriteString("|" + strings.Repeat("---|", labels) + strings.Repeat("--:|", len(titles)-labels) + "\n")
 }
 
 func row(b *strings.Builder, columns ...string) {

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/delay"
 	"kahuna/tests/framework"
 )
@@ -33,10 +32,6 @@ type Instance struct {
 	processes  []*framework.Process
 	proxies    []*delay.Proxy
 }
-
-// settleTime lets a new Kahuna cluster balance its replicas and leaders, unless the caller sets
-// System.Partitions and waits with Balance.
-const settleTime = 5 * time.Second
 
 // Start starts the system in a directory under parent and waits until it serves. On an error it
 // stops what it has started.
@@ -62,9 +57,6 @@ func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 		return nil, err
 	}
 	inst.Ready = time.Since(began)
-	if s.kahuna && s.Nodes > 1 && s.Partitions == 0 {
-		clock.Pause(ctx, settleTime)
-	}
 	return inst, nil
 }
 

@@ -132,13 +132,3 @@ func TestBalanceWaitsForEvenLeaders(t *testing.T) {
 		t.Errorf("got %s, %v", l, err)
 	}
 }
-
-func TestCountsAreSummed(t *testing.T) {
-	var c Counts
-	for range 2 {
-		c.add("# TYPE kahuna_log_entries_total counter\nkahuna_log_entries_total 2\nkahuna_peer_calls_total 1e+01\nkahuna_nodes 3\n")
-	}
-	if c != (Counts{Entries: 4, PeerCalls: 20}) {
-		t.Errorf("got %+v", c)
-	}
-}

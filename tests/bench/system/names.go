@@ -12,10 +12,6 @@ const (
 	ZooKeeper = "zookeeper"
 	// Baseline is the Kahuna binary given by --baseline.
 	Baseline = "baseline"
-	// KahunaTwo and BaselineTwo are separate clusters with two partitions, for transactions that
-	// span both.
-	KahunaTwo   = Kahuna + twoSuffix
-	BaselineTwo = Baseline + twoSuffix
 	// KahunaLeader, BaselineLeader and EtcdLeader use the servers of Kahuna, Baseline and Etcd with
 	// all clients at the leader.
 	KahunaLeader   = Kahuna + leaderSuffix
@@ -33,7 +29,6 @@ const (
 const (
 	leaderSuffix = "-leader"
 	routedSuffix = "-routed"
-	twoSuffix    = "-two"
 )
 
 // Program returns the program that a system runs: Kahuna, Baseline, Redis, Etcd or ZooKeeper.
@@ -42,25 +37,13 @@ func Program(name string) string {
 	return program
 }
 
-// Servers returns the name of the system whose servers the named one uses.
-func Servers(name string) string {
-	if HasTwoPartitions(name) {
-		return name
-	}
-	return Program(name)
-}
-
 // AtLeader reports whether all clients of a system connect to the leader.
 func AtLeader(name string) bool { return strings.HasSuffix(name, leaderSuffix) }
 
 // Routed reports whether the clients of a system route by key.
 func Routed(name string) bool { return strings.HasSuffix(name, routedSuffix) }
 
-// HasTwoPartitions reports whether a system is KahunaTwo or BaselineTwo.
-func HasTwoPartitions(name string) bool { return strings.HasSuffix(name, twoSuffix) }
-
-// Counterpart returns the system that runs another program with the clients and partitions of the
-// named system.
+// Counterpart returns the system that runs another program with the clients of the named system.
 func Counterpart(name, program string) string {
 	return program + strings.TrimPrefix(name, Program(name))
 }

@@ -22,9 +22,10 @@ type System struct {
 	// OneCore gives each node one core's worth of threads and a lower priority than the clients. Requests then
 	// queue at the nodes, as they do if the clients have machines of their own.
 	OneCore bool
-	// Partitions is the initial number of partitions of a Kahuna cluster. If it is set, the caller
-	// waits with Instance.Balance. 0 leaves the number to the server.
+	// Partitions is the initial number of partitions of a Kahuna cluster. 0 leaves the number to the server.
 	Partitions int
+	// MemoryBytes is the memory budget of each Kahuna node. 0 leaves it to the server.
+	MemoryBytes int
 	// NoSplits turns off Kahuna's automatic splits and merges.
 	NoSplits bool
 	// RoundTrip is added to the round-trip time between nodes. Clients are not delayed.
@@ -79,6 +80,9 @@ func kahunaArgs(s System, dir string, nodes [][]string, n int) []string {
 	}
 	if s.Partitions > 0 {
 		args = append(args, "--partitions", fmt.Sprint(s.Partitions))
+	}
+	if s.MemoryBytes > 0 {
+		args = append(args, "--memory-bytes-max", fmt.Sprint(s.MemoryBytes))
 	}
 	if s.NoSplits {
 		args = append(args, "--split-ops-per-second", "0", "--split-bytes", "0", "--merge-after-ms", "0")

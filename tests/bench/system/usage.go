@@ -120,32 +120,3 @@ func sumSyncs(metrics string) (sum float64, ok bool) {
 	}
 	return sum, ok
 }
-
-// Counts are counters of Kahuna that do not depend on the speed of the machine. They are sums over the nodes.
-type Counts struct {
-	Written, Entries, Syncs float64
-	PeerCalls               float64 // 0 for releases up to 1.4.0
-}
-
-// Counts reads the counters of all nodes of a Kahuna instance.
-func (i *Instance) Counts(ctx context.Context) (c Counts, err error) {
-	for _, addrs := range i.Listen {
-		body, err := httpGet(ctx, "http://"+addrs[i.System.metrics]+"/metrics")
-		if err != nil {
-			return c, err
-		}
-		c.add(body)
-	}
-	return c, nil
-}
-
-func (c *Counts) add(metrics string) {
-	sums := map[string]*float64{"kahuna_operations_written_total": &c.Written, "kahuna_log_entries_total": &c.Entries,
-		"kahuna_log_fsync_total": &c.Syncs, "kahuna_peer_calls_total": &c.PeerCalls}
-	for line := range strings.Lines(metrics) {
-		name, text, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if v, err := strconv.ParseFloat(text, 64); err == nil && sums[name] != nil {
-			*sums[name] += v
-		}
-	}
-}

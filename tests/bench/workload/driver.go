@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,13 +26,13 @@ type Driver interface {
 type Cluster struct {
 	Addrs []string // for clients, one per node
 	Keys  int      // the number of keys that Prepare writes and the workloads use
+	// ValueBytes is the size of the values of those keys. 0 means the default.
+	ValueBytes int
 	// Clusters is the number of independent clusters of consecutive nodes. 0 means one.
 	Clusters int
 	// Leader returns the address of Kahuna's leader. The driver of a system with all clients at the
 	// leader calls it for each connection.
 	Leader func() string
-	// Prepared, if set, receives the number of keys that Prepare has written.
-	Prepared func(done int)
 }
 
 // NewDriver returns the driver for the named system.
@@ -45,8 +46,6 @@ func NewDriver(name string, c Cluster) (Driver, error) {
 		d := newRESPDriver(c, kahunaDialect{})
 		d.addr = func(int) string { return c.Leader() }
 		return d, nil
-	case system.KahunaTwo, system.BaselineTwo:
-		return twoPartitions{newRESPDriver(c, kahunaDialect{})}, nil
 	case system.Redis:
 		return newRESPDriver(c, redisDialect{}), nil
 	case system.EtcdLeader:
@@ -54,12 +53,15 @@ func NewDriver(name string, c Cluster) (Driver, error) {
 		if err != nil {
 			return nil, err
 		}
-		return newEtcdDriver([]string{leader}, c.Keys, true)
+		c.Addrs = []string{leader}
+		return newEtcdDriver(c, true)
 	case system.Etcd, system.EtcdShared:
-		return newEtcdDriver(c.Addrs, c.Keys, name == system.Etcd)
+		return newEtcdDriver(c, name == system.Etcd)
 	}
 	return nil, fmt.Errorf("no driver for %q", name)
 }
+
+func (c Cluster) valueBytes() int { return cmp.Or(c.ValueBytes, ValueBytes) }
 
 // addrsByCluster returns the addresses of each independent cluster.
 func (c Cluster) addrsByCluster() [][]string {
@@ -74,26 +76,13 @@ type copies struct {
 
 func (d copies) Prepare(ctx context.Context) error {
 	for _, addrs := range d.cluster.addrsByCluster() {
-		if err := NewKahunaDriver(addrs, d.cluster.Keys, d.cluster.Prepared).Prepare(ctx); err != nil {
+		one := d.cluster
+		one.Addrs = addrs
+		if err := newRESPDriver(one, kahunaDialect{}).Prepare(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// twoPartitions drives a system with two partitions, which runs only where the second one matters.
-type twoPartitions struct{ *respDriver }
-
-// Supports is true for transactions over both, and for the writes that their latency is compared
-// with.
-func (twoPartitions) Supports(w Workload) bool {
-	return w.Kind == TxnTwoSlots || w.ID == IDSet || w.ID == IDSetOne
-}
-
-// NewKahunaDriver returns a Kahuna driver with the given number of keys. Prepare calls prepared
-// with its progress.
-func NewKahunaDriver(addrs []string, keys int, prepared func(done int)) Driver {
-	return newRESPDriver(Cluster{Addrs: addrs, Keys: keys, Prepared: prepared}, kahunaDialect{})
 }
 
 // Workers makes all workers of w; on an error those already made are closed.

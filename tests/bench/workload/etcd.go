@@ -23,15 +23,16 @@ const (
 
 // etcdDriver drives etcd through its own Go client, the way applications do.
 type etcdDriver struct {
-	addrs   []string
-	own     bool // each worker has a connection of its own
-	clients []*clientv3.Client
-	keys    []string
+	addrs      []string
+	own        bool // each worker has a connection of its own
+	clients    []*clientv3.Client
+	keys       keySpace
+	valueBytes int
 }
 
-func newEtcdDriver(addrs []string, keys int, own bool) (Driver, error) {
-	d := &etcdDriver{addrs: addrs, own: own}
-	for n := range max(etcdConnections, len(addrs)) {
+func newEtcdDriver(cluster Cluster, own bool) (Driver, error) {
+	d := &etcdDriver{addrs: cluster.Addrs, own: own, keys: dataKeys(cluster.Keys), valueBytes: cluster.valueBytes()}
+	for n := range max(etcdConnections, len(d.addrs)) {
 		c, err := d.connect(n)
 		if err != nil {
 			_ = d.Close() // the first error is more useful
@@ -39,7 +40,6 @@ func newEtcdDriver(addrs []string, keys int, own bool) (Driver, error) {
 		}
 		d.clients = append(d.clients, c)
 	}
-	d.keys = dataKeys(keys).texts()
 	return d, nil
 }
 
@@ -80,23 +80,31 @@ func (d *etcdDriver) Close() error {
 	return errors.Join(errs...)
 }
 
-// Supports is false for what etcd lacks: pipelines, scripts, collections and expiry without a lease.
+// Supports is false for what etcd lacks: pipelines, scripts, collections, interactive transactions and
+// expiry without a lease.
 func (d *etcdDriver) Supports(w Workload) bool {
 	switch w.Kind {
-	case GetExpiring, Limiter, Queue, BlockedPop, Stream, HotMulti, HotScript, Invoice, SortedSet:
+	case GetExpiring, Limiter, Queue, Stream, HotMulti, HotScript, Invoice, SortedSet, Pessimistic:
 		return false
 	}
 	return w.Pipeline == 1
 }
 
-func (d *etcdDriver) Prepare(ctx context.Context) error {
-	rng := newRand(0)
-	for at := 0; at < len(d.keys); at += etcdTxnOps {
-		var ops []clientv3.Op
-		for _, key := range d.keys[at:min(at+etcdTxnOps, len(d.keys))] {
-			ops = append(ops, clientv3.OpPut(key, string(newValue(rng, []byte(key)))))
+func (d *etcdDriver) Prepare(ctx context.Context) error { return prepareShares(ctx, d.prepareShare) }
+
+// prepareShare writes the transactions of loader n.
+func (d *etcdDriver) prepareShare(ctx context.Context, n int) error {
+	rng, client := newRand(n), d.clients[n%len(d.clients)]
+	var key []byte
+	value := make([]byte, d.valueBytes)
+	for from := n * etcdTxnOps; from < d.keys.count; from += prepareConnections * etcdTxnOps {
+		ops := make([]clientv3.Op, min(etcdTxnOps, d.keys.count-from))
+		for i := range ops {
+			key = d.keys.key(key, from+i)
+			fillValue(value, rng, key)
+			ops[i] = clientv3.OpPut(string(key), string(value))
 		}
-		if _, err := d.clients[0].Txn(ctx).Then(ops...).Commit(); err != nil {
+		if _, err := client.Txn(ctx).Then(ops...).Commit(); err != nil {
 			return err
 		}
 	}
@@ -139,7 +147,6 @@ func (w *etcdWorker) Do(t *load.Tally) error {
 	switch {
 	case err == nil:
 		t.Right()
-	case errors.Is(err, errNotCounted):
 	case w.ctx.Err() != nil:
 		return w.ctx.Err()
 	default:
@@ -158,24 +165,13 @@ func (d *etcdDriver) operation(w *etcdWorker, wl Workload, n int) (func() error,
 	rng := newRand(n)
 	switch wl.Kind {
 	case Set:
-		return d.set(w, rng, wl), nil
-	case SetAndScan:
-		if n == 0 {
-			return d.scanAll(w), nil
-		}
-		return d.set(w, rng, wl), nil
-	case Snapshot:
-		return d.snapshot(w, rng)
+		return d.set(w, rng), nil
 	case Scan:
 		return d.scan(w, rng), nil
 	case Get:
 		return d.get(w, rng), nil
-	case CAS:
-		return w.cas(n)
 	case Lock:
 		return w.lock(lockName(n))
-	case LockHot:
-		return w.lock(hotLock)
 	case Sequence:
 		return w.sequence(), nil
 	case TxnOneSlot, TxnTwoSlots:

@@ -16,7 +16,6 @@ import (
 type fakeServer struct {
 	mu      sync.Mutex
 	values  map[string]string
-	revs    map[string]int64
 	numbers map[string]int64
 	scripts map[string]string
 	lists   map[string][]string // a stream is the list of its undelivered values
@@ -29,7 +28,7 @@ type session struct{ queued [][]string }
 // startFake returns the address of a new fakeServer.
 func startFake(t *testing.T, broken string) string {
 	t.Helper()
-	f := &fakeServer{values: map[string]string{}, revs: map[string]int64{}, numbers: map[string]int64{},
+	f := &fakeServer{values: map[string]string{}, numbers: map[string]int64{},
 		scripts: map[string]string{}, lists: map[string][]string{}, broken: broken}
 	return serve(t, f.handle)
 }
@@ -85,12 +84,9 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 		}
 		f.values[a[1]] = a[2]
 		c.WriteString("OK")
-	case "GET", "KGET":
+	case "GET":
 		c.WriteBulkString(f.values[a[1]])
-	case "TIMESTAMP":
-		f.numbers["token"]++
-		c.WriteInt64(f.numbers["token"])
-	case "KRANGE", "KPREFIX":
+	case "KRANGE":
 		f.page(c, a)
 	case "SCRIPT":
 		sha := strconv.Itoa(len(a[2]))
@@ -101,13 +97,6 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 	case "INCR", "SEQNEXT":
 		f.numbers[a[1]]++
 		c.WriteInt64(f.numbers[a[1]])
-	case "KSET":
-		if len(a) == 5 && a[4] != strconv.FormatInt(f.revs[a[1]], 10) {
-			c.WriteNull()
-			return
-		}
-		f.revs[a[1]]++
-		c.WriteInt64(f.revs[a[1]])
 	case "LOCK":
 		f.values[a[1]] = a[2]
 		f.numbers["token"]++
@@ -130,12 +119,8 @@ func (f *fakeServer) doOnList(c redcon.Conn, a []string) {
 		c.WriteInt(len(f.lists[a[1]]))
 	case "LPOP":
 		c.WriteBulkString(f.pop(a[1]))
-	case "BLPOP":
-		c.WriteAny([]string{a[1], f.pop(a[1])})
 	case "ZADD":
 		c.WriteInt(0)
-	case "XLEN":
-		c.WriteInt(len(f.lists[a[1]]))
 	case "XGROUP":
 		c.WriteString("OK")
 	case "XADD":
@@ -159,29 +144,15 @@ func (f *fakeServer) pop(key string) string {
 	return first
 }
 
-// page answers a page of keys with their values and revisions: KRANGE start end LIMIT n, KPREFIX
-// prefix [AFTER key] LIMIT n ASOF ts.
+// page answers KRANGE start end with all keys of the range, their values and their revisions.
 func (f *fakeServer) page(c redcon.Conn, a []string) {
-	from, limit := a[1], 0
-	for i, word := range a {
-		switch word {
-		case "AFTER":
-			from = a[i+1] + "\x00"
-		case "LIMIT":
-			limit, _ = strconv.Atoi(a[i+1])
-		}
-	}
-	keys := slices.Sorted(maps.Keys(f.values))
-	keys = slices.DeleteFunc(keys, func(k string) bool { return k < from || !strings.HasPrefix(k, "key:") })
-	keys = keys[:min(limit, len(keys))]
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(f.values)), func(k string) bool { return k < a[1] || k >= a[2] })
+	slices.Sort(keys)
 	c.WriteArray(2)
-	if len(keys) < limit {
-		c.WriteNull()
-	} else {
-		c.WriteBulkString(keys[len(keys)-1])
-	}
-	c.WriteArray(3 * len(keys))
+	c.WriteNull()
+	c.WriteArray(len(keys))
 	for _, k := range keys {
+		c.WriteArray(3)
 		c.WriteBulkString(k)
 		c.WriteBulkString(f.values[k])
 		c.WriteInt64(1)
@@ -198,14 +169,7 @@ func (f *fakeServer) eval(a []string) int64 {
 		f.numbers[a[3]]++
 		return f.numbers[a[3]]
 	}
-	if strings.Contains(f.scripts[a[1]], "DEL") {
-		return f.remove(a[3], a[4])
-	}
-	if f.values[a[3]] != a[4] {
-		return 0
-	}
-	f.values[a[3]] = a[5]
-	return 1
+	return f.remove(a[3], a[4])
 }
 
 func (f *fakeServer) remove(key, value string) int64 {

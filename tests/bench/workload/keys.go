@@ -35,9 +35,6 @@ type keySpace struct {
 // dataKeys are the keys of Set and Get.
 func dataKeys(n int) keySpace { return keySpace{"key:", n} }
 
-// sizedKeys are the keys of a workload with values of a size of its own: reads expect the others.
-func sizedKeys(size int) keySpace { return keySpace{fmt.Sprintf("sized:%d:", size), Keys} }
-
 // key returns key number n, and reuses buf for it.
 func (k keySpace) key(buf []byte, n int) []byte {
 	var digits [keyDigits]byte
@@ -60,20 +57,10 @@ func (k keySpace) texts() []string {
 	return out
 }
 
-// keysFor are the keys that a workload writes.
-func (w Workload) keysFor(data keySpace) keySpace {
-	if w.Value > 0 {
-		return sizedKeys(w.Value)
-	}
-	return data
-}
-
 // newValue is a value of ValueBytes that begins with key and goes on with bytes that do not
 // compress.
-func newValue(rng *rand.Rand, key []byte) []byte { return valueOf(rng, key, ValueBytes) }
-
-func valueOf(rng *rand.Rand, key []byte, size int) []byte {
-	v := make([]byte, size)
+func newValue(rng *rand.Rand, key []byte) []byte {
+	v := make([]byte, ValueBytes)
 	fillValue(v, rng, key)
 	return v
 }

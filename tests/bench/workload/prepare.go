@@ -18,26 +18,21 @@ const (
 	preparePipeline    = 500
 	// prepareAttempts bounds how often the loader sends a pipeline that the server rejects as
 	// overloaded.
-	prepareAttempts = 20
+	prepareAttempts = 100
 	prepareTimeout  = time.Minute // for one pipeline
 )
 
 // Prepare writes every key once.
-func (d *respDriver) Prepare(ctx context.Context) error {
+func (d *respDriver) Prepare(ctx context.Context) error { return prepareShares(ctx, d.prepareShare) }
+
+// prepareShares runs prepareConnections loaders concurrently, and returns the first error.
+func prepareShares(ctx context.Context, share func(ctx context.Context, n int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var mu sync.Mutex
-	done := 0
-	written := func(keys int) {
-		mu.Lock()
-		defer mu.Unlock()
-		done += keys
-		d.prepared(done)
-	}
 	var loaders sync.WaitGroup
 	for n := range prepareConnections {
 		loaders.Go(func() {
-			if err := d.prepareShare(ctx, n, written); err != nil {
+			if err := share(ctx, n); err != nil {
 				cancel(err)
 			}
 		})
@@ -47,7 +42,7 @@ func (d *respDriver) Prepare(ctx context.Context) error {
 }
 
 // prepareShare writes the pipelines of connection n.
-func (d *respDriver) prepareShare(ctx context.Context, n int, written func(keys int)) error {
+func (d *respDriver) prepareShare(ctx context.Context, n int) error {
 	c, err := d.dial(n)
 	if err != nil {
 		return err
@@ -56,7 +51,7 @@ func (d *respDriver) prepareShare(ctx context.Context, n int, written func(keys 
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	rng := newRand(n)
 	var key []byte
-	value := make([]byte, ValueBytes)
+	value := make([]byte, d.valueBytes)
 	for from := n * preparePipeline; from < d.keys.count; from += prepareConnections * preparePipeline {
 		count := min(preparePipeline, d.keys.count-from)
 		numbers := d.keys.bySlot(from, count)
@@ -68,7 +63,6 @@ func (d *respDriver) prepareShare(ctx context.Context, n int, written func(keys 
 		if err != nil {
 			return err
 		}
-		written(count)
 	}
 	return nil
 }

@@ -18,8 +18,9 @@ func TestKeysAreNumberedInOrder(t *testing.T) {
 }
 
 // prepareWith loads keys into a server that rejects the first write of every seventh key. It
-// returns the accepted writes per key and the last progress.
-func prepareWith(t *testing.T, keys int, rejection string) (writes map[string]int, done int, err error) {
+// returns the accepted writes per key.
+func prepareWith(t *testing.T, keys int, rejection string) (writes map[string]int, err error) {
+	const valueBytes = 300
 	var mu sync.Mutex
 	writes, seen := map[string]int{}, map[string]bool{}
 	addr := serve(t, func(c redcon.Conn, cmd redcon.Command) {
@@ -29,7 +30,7 @@ func prepareWith(t *testing.T, keys int, rejection string) (writes map[string]in
 		first := !seen[key]
 		seen[key] = true
 		switch {
-		case !rightValue(cmd.Args[2], cmd.Args[1]):
+		case !rightValue(cmd.Args[2], cmd.Args[1], valueBytes):
 			c.WriteError("ERR wrong value")
 		case first && len(seen)%7 == 0:
 			c.WriteError(rejection)
@@ -38,17 +39,17 @@ func prepareWith(t *testing.T, keys int, rejection string) (writes map[string]in
 			c.WriteString("OK")
 		}
 	})
-	err = NewKahunaDriver([]string{addr}, keys, func(n int) { done = n }).Prepare(t.Context())
+	err = newRESPDriver(Cluster{Addrs: []string{addr}, Keys: keys, ValueBytes: valueBytes}, kahunaDialect{}).Prepare(t.Context())
 	mu.Lock()
 	defer mu.Unlock()
-	return writes, done, err
+	return writes, err
 }
 
 func TestPrepareWritesEveryKeyOnceDespiteOverload(t *testing.T) {
 	const keys = prepareConnections*preparePipeline + 1
-	writes, done, err := prepareWith(t, keys, "TRYAGAIN the queue is full")
-	if err != nil || done != keys || len(writes) != keys {
-		t.Fatalf("%d keys written, %d reported: %v", len(writes), done, err)
+	writes, err := prepareWith(t, keys, "TRYAGAIN the queue is full")
+	if err != nil || len(writes) != keys {
+		t.Fatalf("%d keys written: %v", len(writes), err)
 	}
 	for _, key := range dataKeys(keys).texts() {
 		if writes[key] != 1 {
@@ -58,7 +59,7 @@ func TestPrepareWritesEveryKeyOnceDespiteOverload(t *testing.T) {
 }
 
 func TestPrepareStopsAtAnotherError(t *testing.T) {
-	if _, _, err := prepareWith(t, 100, "ERR the disk is full"); err == nil || !strings.Contains(err.Error(), "disk is full") {
+	if _, err := prepareWith(t, 100, "ERR the disk is full"); err == nil || !strings.Contains(err.Error(), "disk is full") {
 		t.Errorf("got %v", err)
 	}
 }

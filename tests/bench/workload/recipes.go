@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"kahuna/tests/bench/load"
 	"kahuna/tests/bench/recipe"
@@ -28,15 +27,11 @@ func (w Workload) recipe() recipe.Recipe {
 	return recipe.All[slices.IndexFunc(recipe.All, func(r recipe.Recipe) bool { return r.ID == w.ID })]
 }
 
-// recipeDriver runs only the recipes.
-type recipeDriver struct {
-	connect recipe.Connect
-	// warmup is the time for which Prepare runs each recipe.
-	warmup time.Duration
-}
+// Paced reports whether the workload limits its own rate, so that only its latency shows a system's speed.
+func (w Workload) Paced() bool { return w.Kind == Recipe && w.recipe().Watch }
 
-// jvmWarmup lets a JVM compile the code that a recipe needs.
-const jvmWarmup = 5 * time.Second
+// recipeDriver runs only the recipes. Their workers create the keys that they need.
+type recipeDriver struct{ connect recipe.Connect }
 
 // NewRecipeDriver returns the driver of the recipes for the named system.
 func NewRecipeDriver(name string, addrs []string) (Driver, error) {
@@ -46,32 +41,15 @@ func NewRecipeDriver(name string, addrs []string) (Driver, error) {
 	case system.Etcd:
 		return recipeDriver{connect: recipe.Etcd(addrs)}, nil
 	case system.ZooKeeper:
-		return recipeDriver{recipe.ZooKeeper(addrs), jvmWarmup}, nil
+		return recipeDriver{connect: recipe.ZooKeeper(addrs)}, nil
 	}
 	return nil, fmt.Errorf("no recipes for %q", name)
 }
 
-func (d recipeDriver) Supports(w Workload) bool { return w.Kind == Recipe }
-func (d recipeDriver) Close() error             { return nil }
+func (d recipeDriver) Supports(w Workload) bool      { return w.Kind == Recipe }
+func (d recipeDriver) Prepare(context.Context) error { return nil }
+func (d recipeDriver) Close() error                  { return nil }
 
 func (d recipeDriver) Worker(_ context.Context, w Workload, n int) (load.Worker, error) {
 	return w.recipe().Worker(d.connect, n)
-}
-
-func (d recipeDriver) Prepare(ctx context.Context) error {
-	if d.warmup == 0 {
-		return nil
-	}
-	const clients = 50
-	for _, w := range Recipes(clients) {
-		workers, err := Workers(ctx, d, w)
-		if err != nil {
-			return err
-		}
-		result := load.Run(ctx, load.Plan{Warmup: d.warmup, Grace: setUpTimeout}, workers, load.Window{Begin: func() {}, End: func() {}})
-		if result.Broken != nil {
-			return fmt.Errorf("warm up with %s: %w", w.ID, result.Broken)
-		}
-	}
-	return nil
 }

@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"kahuna/tests/bench/load"
@@ -19,55 +18,27 @@ const (
 // the same way to both.
 type respDriver struct {
 	// addr returns the address for worker n.
-	addr    func(n int) string
-	dialect dialect
-	keys    keySpace
-	// prepared receives the number of keys that Prepare has written.
-	prepared func(done int)
+	addr       func(n int) string
+	dialect    dialect
+	keys       keySpace
+	valueBytes int
 }
 
 // dialect makes the workers for what the two servers offer in different commands.
 type dialect interface {
-	cas(c *resp.Conn, worker int) (load.Worker, error)
 	lock(c *resp.Conn, worker int) (load.Worker, error)
-	lockHot(c *resp.Conn, worker int) load.Worker // nil: there is none
 	sequence(c *resp.Conn) load.Worker
-	reader
-}
-
-// reader creates the workers for scans and historical reads, or nil where they are unsupported.
-type reader interface {
-	snapshot(c *resp.Conn, rng *rand.Rand, keys keySpace) (load.Worker, error)
-	scan(c *resp.Conn, rng *rand.Rand, keys keySpace) load.Worker
-	scanAll(c *resp.Conn) load.Worker
-	ordered() bool // whether there are any
+	supports(k Kind) bool
 }
 
 // newRESPDriver returns a driver whose workers are spread over the nodes.
 func newRESPDriver(c Cluster, dialect dialect) *respDriver {
-	d := &respDriver{dialect: dialect, keys: dataKeys(c.Keys), prepared: c.Prepared}
+	d := &respDriver{dialect: dialect, keys: dataKeys(c.Keys), valueBytes: c.valueBytes()}
 	d.addr = func(n int) string { return c.Addrs[n%len(c.Addrs)] }
-	if d.prepared == nil {
-		d.prepared = func(int) {}
-	}
 	return d
 }
 
-// Supports is false for blocking locks, scans and historical reads if the dialect lacks them, and for
-// streams if the server does.
-func (d *respDriver) Supports(w Workload) bool {
-	switch w.Kind {
-	case LockHot:
-		return d.dialect.lockHot(nil, 0) != nil
-	case Snapshot, Scan, SetAndScan:
-		return d.dialect.ordered()
-	case Invoice:
-		return d.dialect.ordered() && d.hasStreams() // Only Kahuna has sequences.
-	case Stream:
-		return d.hasStreams()
-	}
-	return true
-}
+func (d *respDriver) Supports(w Workload) bool { return d.dialect.supports(w.Kind) }
 
 func (d *respDriver) Close() error { return nil }
 
@@ -116,15 +87,8 @@ func (d *respDriver) Worker(_ context.Context, w Workload, n int) (load.Worker, 
 func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, error) {
 	rng := newRand(n)
 	switch w.Kind {
-	case SetAndScan:
-		if n == 0 {
-			return d.dialect.scanAll(c), nil
-		}
-		fallthrough
 	case Set:
-		return &setWorker{client: client{Conn: c}, rng: rng, keys: w.keysFor(d.keys), value: valueOf(rng, nil, w.valueBytes()), pipeline: w.Pipeline}, nil
-	case SetExpiring:
-		return &setWorker{client: client{Conn: c}, rng: rng, keys: expiringKeys(n), value: newValue(rng, nil), pipeline: w.Pipeline, options: expiryOption}, nil
+		return &setWorker{client: client{Conn: c}, rng: rng, keys: d.keys, value: make([]byte, d.valueBytes), pipeline: w.Pipeline}, nil
 	case GetExpiring:
 		return newExpiringGetWorker(c, rng, n)
 	case Limiter:
@@ -137,24 +101,18 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 		return newInvoiceWorker(c)
 	case Queue:
 		return newQueueWorker(c, rng, n)
-	case BlockedPop:
-		return newBlockedPopWorker(c, rng, n)
 	case Stream:
 		return newStreamWorker(c, rng, n)
 	case SortedSet:
 		return newSortedSetWorker(c, rng, n)
-	case Snapshot:
-		return d.dialect.snapshot(c, rng, d.keys)
 	case Scan:
-		return d.dialect.scan(c, rng, d.keys), nil
+		return newScanWorker(c, rng, d.keys, d.valueBytes), nil
+	case Pessimistic:
+		return w.contention().worker(c, rng, n), nil
 	case Get:
-		return &getWorker{client: client{Conn: c}, rng: rng, keys: d.keys, asked: make([][]byte, w.Pipeline)}, nil
-	case CAS:
-		return d.dialect.cas(c, n)
+		return &getWorker{client: client{Conn: c}, rng: rng, keys: d.keys, valueBytes: d.valueBytes}, nil
 	case Lock:
 		return d.dialect.lock(c, n)
-	case LockHot:
-		return d.dialect.lockHot(c, n), nil
 	case Sequence:
 		return d.dialect.sequence(c), nil
 	case TxnOneSlot, TxnTwoSlots:

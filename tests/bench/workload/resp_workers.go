@@ -23,16 +23,13 @@ type setWorker struct {
 	key      []byte
 	value    []byte
 	pipeline int
-	options  [][]byte // follow the value
-	args     [][]byte
 }
 
 func (w *setWorker) Do(t *load.Tally) error {
 	for range w.pipeline {
 		w.key = w.keys.random(w.key, w.rng)
-		copy(w.value, w.key)
-		w.args = append(append(w.args[:0], wordSet, w.key, w.value), w.options...)
-		w.Append(w.args...)
+		fillValue(w.value, w.rng, w.key)
+		w.Append(wordSet, w.key, w.value)
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -53,34 +50,31 @@ func (w *setWorker) Do(t *load.Tally) error {
 // getWorker expects values of the right size that begin with the key they were read from.
 type getWorker struct {
 	client
-	rng   *rand.Rand
-	keys  keySpace
-	asked [][]byte
+	rng        *rand.Rand
+	keys       keySpace
+	key        []byte
+	valueBytes int
 }
 
 func (w *getWorker) Do(t *load.Tally) error {
-	for i := range w.asked {
-		w.asked[i] = w.keys.random(w.asked[i], w.rng)
-		w.Append(wordGet, w.asked[i])
-	}
+	w.key = w.keys.random(w.key, w.rng)
+	w.Append(wordGet, w.key)
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	for _, key := range w.asked {
-		if err := w.Read(&w.reply); err != nil {
-			return err
-		}
-		if w.reply.Kind == resp.Bulk && rightValue(w.reply.Bytes, key) {
-			t.Right()
-		} else {
-			t.Wrong("GET %s answered %s", key, &w.reply)
-		}
+	if err := w.Read(&w.reply); err != nil {
+		return err
+	}
+	if isBulk(&w.reply) && rightValue(w.reply.Bytes, w.key, w.valueBytes) {
+		t.Right()
+	} else {
+		t.Wrong("GET %s answered %s", w.key, &w.reply)
 	}
 	return nil
 }
 
-func rightValue(value, key []byte) bool {
-	return len(value) == ValueBytes && bytes.HasPrefix(value, key)
+func rightValue(value, key []byte, size int) bool {
+	return len(value) == size && bytes.HasPrefix(value, key)
 }
 
 // txnWorker sends MULTI, two SETs and EXEC in one write.

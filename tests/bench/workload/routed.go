@@ -38,7 +38,7 @@ func newRoutedDriver(c Cluster) *routedDriver {
 
 // Supports is true for the workloads of single commands on one name.
 func (d *routedDriver) Supports(w Workload) bool {
-	return w.Pipeline == 1 && w.Value == 0 && (w.Kind == Set || w.Kind == Get || w.Kind == Lock)
+	return w.Pipeline == 1 && (w.Kind == Set || w.Kind == Get || w.Kind == Lock)
 }
 
 func (d *routedDriver) Worker(_ context.Context, w Workload, n int) (load.Worker, error) {
@@ -150,11 +150,11 @@ func (w *routedWorker) Do(t *load.Tally) error {
 	switch w.kind {
 	case Set:
 		w.key = w.keys.random(w.key, w.rng)
-		copy(w.value, w.key)
+		fillValue(w.value, w.rng, w.key)
 		wrong, err = w.call((*resp.Reply).IsOK, wordSet, w.key, w.value)
 	case Get:
 		w.key = w.keys.random(w.key, w.rng)
-		wrong, err = w.call(func(r *resp.Reply) bool { return r.Kind == resp.Bulk && rightValue(r.Bytes, w.key) }, wordGet, w.key)
+		wrong, err = w.call(func(r *resp.Reply) bool { return r.Kind == resp.Bulk && rightValue(r.Bytes, w.key, ValueBytes) }, wordGet, w.key)
 	default:
 		w.key = w.locks.random(w.key, w.rng)
 		wrong, err = w.call(w.isToken, wordLock, w.key, w.owner, wordTTL)

@@ -38,7 +38,7 @@ func newExpiringGetWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker
 		key := keys.key(nil, n)
 		c.Append(append([][]byte{wordSet, key, newValue(rng, key)}, expiryOption...)...)
 	}
-	return &getWorker{client: client{Conn: c}, rng: rng, keys: keys, asked: make([][]byte, 1)}, flushOK(c, keys.count)
+	return &getWorker{client: client{Conn: c}, rng: rng, keys: keys, valueBytes: ValueBytes}, flushOK(c, keys.count)
 }
 
 // newLimiterWorker returns a worker that counts requests in the windows of random keys.
@@ -65,17 +65,6 @@ func newQueueWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, erro
 	}}
 	fill := append([]string{"RPUSH", "queue"}, slices.Repeat([]string{value}, backlog/10)...)
 	return w, reset(c, worker, "queue", slices.Repeat([][]string{fill}, 10)...)
-}
-
-// newBlockedPopWorker returns a worker that waits for the only element of a shared list and puts it
-// back, so that all other workers are blocked.
-func newBlockedPopWorker(c *resp.Conn, rng *rand.Rand, worker int) (load.Worker, error) {
-	push := []string{"RPUSH", "token", string(newValue(rng, nil))}
-	w := &stepWorker{client: client{Conn: c}, steps: []step{
-		{command: command("BLPOP", "token", "30"), right: isArray(2), nested: []replyCheck{isBulk, isValue}},
-		{command: command(push...), right: isOne},
-	}}
-	return w, reset(c, worker, "token", push)
 }
 
 // newStreamWorker returns a worker that adds an entry to a shared stream, reads one in a consumer
@@ -130,18 +119,6 @@ func reset(c *resp.Conn, worker int, key string, commands ...[]string) error {
 		}
 	}
 	return nil
-}
-
-// hasStreams reports false for a server that does not know them, such as an earlier Kahuna.
-func (d *respDriver) hasStreams() bool {
-	c, err := d.dial(0)
-	if err != nil {
-		return true // The cell reports the error.
-	}
-	defer c.Close()
-	var r resp.Reply
-	err = c.Call(&r, "XLEN", "stream")
-	return err != nil || !r.IsError("ERR")
 }
 
 func isPositive(r *resp.Reply) bool { return r.Kind == resp.Integer && r.Int > 0 }

@@ -1,7 +1,7 @@
 package workload
 
 import (
-	"context"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -37,14 +37,8 @@ func runCell(t *testing.T, name, addr string, w Workload) load.Result {
 func TestEveryRESPWorkloadDoesRightOperations(t *testing.T) {
 	for _, name := range []string{system.Redis, system.Kahuna} {
 		for _, w := range All(4) {
-			if w.Clients > 4 {
-				w.Clients = 8 // the many connections are not the point here
-			}
-			if name == system.Redis && (w.Kind == LockHot || w.Kind >= Snapshot && w.Kind <= SetAndScan) {
+			if name == system.Redis && !(redisDialect{}).supports(w.Kind) {
 				continue
-			}
-			if w.Kind == LockHot || w.Kind == BlockedPop {
-				w.Clients = 1 // the fake server does not block
 			}
 			t.Run(name+"/"+w.ID, func(t *testing.T) {
 				t.Parallel()
@@ -60,12 +54,12 @@ func TestEveryRESPWorkloadDoesRightOperations(t *testing.T) {
 // TestErrorRepliesAreCounted shows each check a server that refuses the command it rests on.
 func TestErrorRepliesAreCounted(t *testing.T) {
 	cases := []struct{ system, workload, broken string }{
-		{system.Redis, "get", "GET"}, {system.Redis, "get-p16", "GET"},
-		{system.Redis, "cas", "EVALSHA"}, {system.Redis, "lock", "EVALSHA"}, {system.Redis, "seq", "INCR"},
+		{system.Redis, "get", "GET"}, {system.Kahuna, "scan", "KRANGE"},
+		{system.Redis, "lock", "EVALSHA"}, {system.Redis, "seq", "INCR"},
 		{system.Redis, "txn-1slot", "EXEC"}, {system.Kahuna, "txn-2slots", "MULTI"},
 		{system.Kahuna, "lock", "UNLOCK"}, {system.Kahuna, "lock", "LOCK"}, {system.Kahuna, "seq", "SEQNEXT"},
 		{system.Redis, "get-ex", "GET"}, {system.Redis, "limiter", "EVALSHA"}, {system.Redis, "queue", "LPOP"},
-		{system.Redis, "pop-blocked", "BLPOP"}, {system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
+		{system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
 		{system.Redis, "limiter-p16", "EVALSHA"}, {system.Redis, "hot-multi", "EXEC"}, {system.Redis, "hot-multi", "INCR"},
 		{system.Redis, "hot-script", "EVALSHA"}, {system.Kahuna, "invoice", "EVALSHA"},
 	}
@@ -83,23 +77,29 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 }
 
 func TestSetUpFailsWithAReason(t *testing.T) {
-	for _, c := range []struct{ system, broken string }{{system.Redis, "SET"}, {system.Kahuna, "KSET"}} {
-		d, err := NewDriver(c.system, Cluster{Addrs: []string{startFake(t, c.broken)}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Workers(context.Background(), d, Workload{ID: "cas", Kind: CAS, Clients: 1}); err == nil ||
-			!strings.Contains(err.Error(), "ERR broken") {
-			t.Errorf("%s: %v", c.system, err)
-		}
+	d := newRESPDriver(Cluster{Addrs: []string{startFake(t, "SCRIPT")}}, redisDialect{})
+	if _, err := Workers(t.Context(), d, Workload{Kind: Lock, Clients: 1}); err == nil || !strings.Contains(err.Error(), "ERR broken") {
+		t.Errorf("got %v", err)
 	}
 }
 
-func TestStreamsAreSkippedWhereUnknown(t *testing.T) {
-	for broken, want := range map[string]bool{"": true, "XLEN": false} {
-		d := NewKahunaDriver([]string{startFake(t, broken)}, Keys, nil)
-		if got := d.Supports(Workload{Kind: Stream}); got != want {
-			t.Errorf("with %q refused, Supports returns %v", broken, got)
+func TestScanChecksTheNumberAndSizeOfValues(t *testing.T) {
+	const keys, size = ScanKeys + 1, 4000
+	var right load.Tally
+	right.Right()
+	for stored, want := range map[[2]int]bool{{keys, size}: true, {keys, size - 1}: false, {ScanKeys - 1, size}: false} {
+		d := newRESPDriver(Cluster{Addrs: []string{startFake(t, "")}, Keys: stored[0], ValueBytes: stored[1]}, kahunaDialect{})
+		if err := d.Prepare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		conn, err := d.dial(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		var got load.Tally
+		if err := newScanWorker(conn, newRand(0), dataKeys(keys), size).Do(&got); err != nil || reflect.DeepEqual(got, right) != want {
+			t.Errorf("%d keys of %d bytes: %+v, %v", stored[0], stored[1], got, err)
 		}
 	}
 }
@@ -107,10 +107,10 @@ func TestStreamsAreSkippedWhereUnknown(t *testing.T) {
 func TestRightValue(t *testing.T) {
 	key := []byte("key:00000001")
 	value := newValue(newRand(1), key)
-	if !rightValue(value, key) {
+	if !rightValue(value, key, ValueBytes) {
 		t.Error("the value written is refused")
 	}
-	if rightValue(value, []byte("key:00000002")) || rightValue(value[:100], key) || rightValue(nil, key) {
+	if rightValue(value, []byte("key:00000002"), ValueBytes) || rightValue(value[:100], key, ValueBytes) || rightValue(nil, key, ValueBytes) {
 		t.Error("a value of another key or size is accepted")
 	}
 }
@@ -138,7 +138,7 @@ func TestSlots(t *testing.T) {
 
 func TestTitlesAndIDsAreUnique(t *testing.T) {
 	seen := map[string]bool{}
-	for _, w := range All(50) {
+	for _, w := range slices.Concat(All(50), Recipes(50), Contentions()) {
 		if seen[w.ID] || seen[w.Title()] {
 			t.Errorf("%s, %s: used twice", w.ID, w.Title())
 		}
@@ -155,7 +155,7 @@ func TestOnlyClientsAtTheLeaderAvoidOtherNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Setting up this workload sends a command on each connection.
-		workers, err := Workers(t.Context(), d, Workload{Kind: CAS, Clients: 2})
+		workers, err := Workers(t.Context(), d, Workload{Kind: Limiter, Clients: 2})
 		if (err == nil) != atLeader {
 			t.Errorf("%s: %v", name, err)
 		}
