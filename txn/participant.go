@@ -52,7 +52,7 @@ func prewrite(w mvcc.Writer, now op.Timestamp, o *op.Prewrite, since op.Timestam
 			resolved, err = mvcc.PipelinedResolveBytes(w.Batch, &o.Writes[i])
 		}
 		if errors.Is(err, mvcc.ErrConflict) || err == op.ErrMalformed {
-			return op.Result{Status: op.Conflict}, nil
+			return op.ConflictOn(o.Writes[i].Name), nil
 		}
 		if err != nil {
 			return op.Result{}, err
@@ -89,7 +89,7 @@ func ValidateReads(r mvcc.Reader, o *op.ValidateReads, since op.Timestamp) (op.R
 			return op.Result{}, err
 		}
 		if !same {
-			return op.Result{Status: op.Conflict}, nil
+			return op.ConflictOn(seen.Name), nil
 		}
 	}
 	for i := range o.Scans {

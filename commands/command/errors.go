@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/redis/script"
 	"kahuna/internal/state/collection"
 	"kahuna/locks"
+	"kahuna/txn/commit"
 	"kahuna/txn/coord"
 )
 
@@ -142,6 +143,8 @@ func ErrorText(err error) string {
 		if errors.Is(err, row.err) {
 			text := row.prefix + OneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
 			switch row.err {
+			case coord.ErrConflict:
+				text = row.prefix + conflictText(err) + "; the transaction was rolled back, run it again from BEGIN"
 			case router.ErrClusterDown:
 				text += router.Unchanged + ", retry later or on another node"
 			case router.ErrUncertain:
@@ -151,6 +154,21 @@ func ErrorText(err error) string {
 		}
 	}
 	return "UNCERTAIN " + OneLine(stripPackageNames(withoutPromise(err.Error())))
+}
+
+// conflictNouns has the word for a name in each space that clients know. A page has the name of its key.
+var conflictNouns = map[op.Space]string{op.SpaceKey: "key", op.SpacePage: "key", op.SpaceLock: "lock", op.SpaceSeq: "sequence"}
+
+// conflictText describes the cause of a conflict.
+func conflictText(err error) string {
+	e, ok := errors.AsType[*commit.ConflictError](err)
+	switch {
+	case !ok:
+		return coord.ErrConflict.Error()
+	case len(e.Names) == 0 || conflictNouns[e.Names[0].Space] == "":
+		return "something that the transaction has read " + string(e.Cause)
+	}
+	return fmt.Sprintf("%s '%s' %s", conflictNouns[e.Names[0].Space], QuoteArg(e.Names[0].Key, 128), e.Cause)
 }
 
 // withoutPromise removes from the text of an uncertain error what a joined error has said about its own call.

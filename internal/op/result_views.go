@@ -48,3 +48,33 @@ func (r *Result) DeletedType() Type { return Type(r.second) }
 
 // SetDeletedType stores what DeletedType returns.
 func (r *Result) SetDeletedType(t Type) { r.second = int64(t) }
+
+// Contention describes what an operation has met when it conflicted or was refused.
+type Contention struct {
+	Names []Name // empty if they are unknown
+	// Locked is set if pessimistic transactions have locked the names, so that the writer needs a WriterTurn.
+	Locked bool
+}
+
+// Contention returns the view for the statuses Conflict and Again, and for a PessimisticLock.
+func (r *Result) Contention() Contention {
+	if r.Txn == nil {
+		return Contention{}
+	}
+	return Contention{r.Txn.Names, r.Found}
+}
+
+// SetContention stores what Contention returns.
+func (r *Result) SetContention(c Contention) {
+	r.Txn, r.Found = nil, c.Locked
+	if len(c.Names) > 0 {
+		r.Txn = &TxnState{Names: c.Names}
+	}
+}
+
+// ConflictOn returns the result of a conflict on names.
+func ConflictOn(names ...Name) Result {
+	res := Result{Status: Conflict}
+	res.SetContention(Contention{Names: names})
+	return res
+}

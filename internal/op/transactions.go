@@ -13,7 +13,6 @@ const (
 	KindTxnRead            Kind = 36
 	KindPrewriteSince      Kind = 55
 	KindValidateReadsSince Kind = 56
-	KindPessimisticLock    Kind = 57
 	KindDeleteOldRecords   Kind = 58
 	KindPrepare            Kind = 76
 	KindCommitMulti        Kind = 77
@@ -35,7 +34,6 @@ func init() {
 	register[Resolve](Info{Flags: WhenDiskFull | Cleanup})
 	register[DeleteRecord](Info{Flags: WhenDiskFull | Cleanup})
 	register[DeleteOldRecords](Info{Flags: Deletes})
-	register[PessimisticLock](Info{Flags: Unsampled})
 }
 
 // TxnID identifies a transaction by its start timestamp, which is unique in the cluster.
@@ -378,41 +376,6 @@ type DeleteOldRecords struct {
 func (*DeleteOldRecords) Kind() Kind     { return KindDeleteOldRecords }
 func (o *DeleteOldRecords) Target() Name { return o.Primary }
 func (o *DeleteOldRecords) size() int    { return headBytes + nameSize(o.Target()) }
-
-// PessimisticAction selects what a PessimisticLock does.
-type PessimisticAction byte
-
-const (
-	// PessimisticAcquire locks the keys and ranges, waiting if necessary.
-	PessimisticAcquire PessimisticAction = 0
-	// PessimisticConfirm protects the transaction's locks from being taken away. It returns
-	// Conflict if that has already happened.
-	PessimisticConfirm PessimisticAction = 1
-	// PessimisticRelease releases all of the transaction's locks.
-	PessimisticRelease PessimisticAction = 2
-	// PessimisticRenew extends the transaction's locks.
-	PessimisticRenew PessimisticAction = 3
-)
-
-// PessimisticLock acts on a pessimistic transaction's locks in one partition. The locks exist only
-// in the leader's memory. They make transactions wait instead of conflict, and safety does not
-// depend on them. Names or Scans must have an element, by which the operation is routed.
-//
-// Result: Done, unless WaitMilli passed without the locks. The status is Conflict if an older
-// transaction has taken a lock away; this transaction must then abort.
-type PessimisticLock struct {
-	read
-	Act       PessimisticAction
-	Txn       TxnID
-	Names     []Name
-	Scans     []ScannedRange
-	TTLMilli  int64 // the locks expire after this time
-	WaitMilli int64
-}
-
-func (*PessimisticLock) Kind() Kind     { return KindPessimisticLock }
-func (o *PessimisticLock) Target() Name { return first(o.Names) }
-func (o *PessimisticLock) size() int    { return headBytes + namesSize(o.Names) + scansSize(o.Scans) }
 
 func first(ns []Name) Name {
 	if len(ns) == 0 {

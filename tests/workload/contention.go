@@ -30,7 +30,7 @@ const (
 	pipelineTxnsMax = 16
 )
 
-// Contend runs a pipeline of transactions, a single one, or a step of Step, all on the same few lists.
+// Contend runs a pipeline of transactions, a single one, a pessimistic one or a step of Step, all on the same few lists.
 // The transactions of a pipeline must also take effect in the order sent.
 func (a *Appends) Contend(c *Client) {
 	switch c.Rng.IntN(8) {
@@ -38,6 +38,10 @@ func (a *Appends) Contend(c *Client) {
 		a.Step(c)
 	case 1, 2:
 		a.Pipeline(c)
+	case 3:
+		if a.run(c, Pessimistic, a.hotOps(c, hotLists)) {
+			a.w.countAck(c.target().Name(), "single pessimistic")
+		}
 	default:
 		a.pipeline(c, 1, a.hotOps)
 	}

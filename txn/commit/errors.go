@@ -63,7 +63,7 @@ func partError(out *op.Outcome) error {
 	case out.Status == op.TooLarge:
 		return errEntryTooLarge
 	case out.Status != op.OK:
-		return ErrConflict
+		return conflictOf(&out.Result)
 	}
 	return nil
 }

@@ -20,6 +20,8 @@ type Buffered struct {
 	Reads ReadSet      // to be validated
 	// OnlyRead has those names of Reads.Versions that are not written. A parallel commit puts read intents on them.
 	OnlyRead []op.Name
+	// Holds are op.LockHeld conditions that must be true at the commit. None is on a written lock.
+	Holds []op.Op
 	// Parallel selects a parallel commit. It requires CanBeParallel.
 	Parallel bool
 }
@@ -30,7 +32,7 @@ func (b *Buffered) weight(w op.Write) int { return writeWeight(&w, b.Primary) }
 // needs no validation at the commit timestamp.
 func (b *Buffered) CanBeParallel() bool {
 	readIntents := chunk.Weight(b.OnlyRead, func(n op.Name) int { return b.weight(op.Write{Name: n}) })
-	return len(b.Reads.Ranges) == 0 && chunk.Weight(b.Writes, b.weight)+readIntents <= writesChunkBytes
+	return len(b.Reads.Ranges) == 0 && len(b.Holds) == 0 && chunk.Weight(b.Writes, b.weight)+readIntents <= writesChunkBytes
 }
 
 // Prewrite makes one attempt to commit buffered writes.
@@ -101,6 +103,9 @@ func (p *prewrite) twoPhase(timeout time.Duration) ([]op.Op, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
 	err = p.d.Validate(ctx, p.id, &p.b.Reads, point.At, false)
+	if err == nil {
+		err = p.d.checkHolds(ctx, p.b.Holds)
+	}
 	if ctx.Err() != nil && p.ctx.Err() == nil {
 		return nil, ErrConflict
 	}

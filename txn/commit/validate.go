@@ -21,7 +21,7 @@ type ReadSet struct {
 // below that. wait is as in Router.ReadAt.
 func (d *Driver) Validate(ctx context.Context, id op.TxnID, reads *ReadSet, at op.Timestamp, wait bool) error {
 	if reads.Expiry != 0 && reads.Expiry <= at {
-		return ErrConflict
+		return Conflict(Expired)
 	}
 	for sent := 1; ; sent++ {
 		ops := d.validationOps(id, reads, at)
@@ -33,6 +33,24 @@ func (d *Driver) Validate(ctx context.Context, id op.TxnID, reads *ReadSet, at o
 			return PhaseError(out)
 		}
 	}
+}
+
+// checkHolds returns ErrConflict unless the tokens still hold their locks. A token never returns, so each has also held
+// its lock at every timestamp since it was first checked (tests/model/holds.pml). The checks wait for intents on the
+// locks, whose transactions may in turn wait for the caller's, so ctx must have a deadline.
+func (d *Driver) checkHolds(ctx context.Context, holds []op.Op) error {
+	if len(holds) == 0 {
+		return nil
+	}
+	for i, out := range d.router.Do(ctx, holds) {
+		if err := partError(&out); err != nil {
+			return err
+		}
+		if !out.Done {
+			return Conflict(HoldEnded, holds[i].Target())
+		}
+	}
+	return nil
 }
 
 func (d *Driver) validationOps(id op.TxnID, reads *ReadSet, at op.Timestamp) (ops []op.Op) {

@@ -24,6 +24,8 @@ type Router interface {
 	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
 	Timeout() time.Duration
 	Pace() *pace.Meter
+	WritersWait() bool
+	NewTurn() *router.Turn
 	Version() *clusterversion.Tracker
 }
 

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 )
 
 // BeginOptions configure an interactive transaction. The zero value means optimistic and
@@ -51,7 +53,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.interactive = true
+	t.interactive, t.defersHolds = true, true
 	x := &Tx{c: c, start: t.start, at: t.start, tx: t}
 	if o.ReadOnly {
 		x.at = cmp.Or(o.AsOf, t.start)
@@ -83,7 +85,7 @@ func (x *Tx) Step(ctx context.Context, fn func(d Doer) error) error {
 	if x.ctx.Err() == nil {
 		err := x.run(ctx, fn)
 		if errors.Is(err, ErrConflict) {
-			x.cancel(fmt.Errorf("%w, and was rolled back: run it again from BEGIN", ErrConflict))
+			x.cancel(x.tx.explain(err))
 		}
 		if x.ctx.Err() == nil {
 			return err
@@ -132,7 +134,7 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	}
 	at, err = x.at, x.tx.checkNewHolds(ctx)
 	if err == nil && x.readOnly == nil {
-		at, err = x.tx.commit(ctx)
+		at, err = x.tx.commitInTurn(ctx)
 	}
 	switch {
 	case err == nil:
@@ -140,8 +142,29 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 		return at, nil
 	case errors.Is(err, router.ErrUncertain):
 		return 0, x.finish(err, Status{})
+	case errors.Is(err, ErrConflict):
+		err = x.tx.explain(err)
 	}
 	return 0, x.finish(err, aborted)
+}
+
+// explain returns one cause of a conflict, completed by what only the coordinator knows.
+func (t *tx) explain(conflict error) error {
+	e, ok := errors.AsType[*commit.ConflictError](conflict)
+	switch {
+	case !ok:
+		return ErrConflict
+	case e.Cause == commit.Expired:
+		first := t.set.firstExpiry()
+		if i := slices.IndexFunc(t.set.order, func(n *name) bool { return n.record.ExpireAt == first }); i >= 0 {
+			return commit.Conflict(commit.Expired, t.set.order[i].id)
+		}
+	case e.Cause != commit.HoldEnded && t.locks != nil && len(t.locks.preempted) > 0:
+		return commit.Conflict(commit.Preempted, t.locks.preempted...)
+	case len(e.Names) > 0 && e.Names[0].Space == op.SpaceKey && t.set.find(e.Names[0]) == nil:
+		return commit.Conflict(e.Cause) // The key is in a scanned range, and the client may not be allowed to see it.
+	}
+	return e
 }
 
 // errCommitted is returned for a transaction that is used after its commit.

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
@@ -39,12 +41,13 @@ const manyPages = 1024
 
 // atLeader is the state of a tx that runs at the leader.
 type atLeader struct {
-	t        *tx
-	latch    *keyqueue.Latch
-	applied  bool       // no write is in flight on the latch's keys
-	busy     []byte     // the key for which Latch.Read returned ErrKeyBusy
-	reads    op.Effects // what the transaction has read
-	expiring bool       // it has read a live key with an expiry time
+	t         *tx
+	latch     *keyqueue.Latch
+	applied   bool       // no write is in flight on the latch's keys
+	busy      []byte     // the key for which Latch.Read returned ErrKeyBusy
+	reads     op.Effects // what the transaction has read
+	conflicts int        // of the earlier attempts
+	expiring  bool       // it has read a live key with an expiry time
 }
 
 // atLeader runs the job at the leader of its keys, which may be this node.
@@ -73,14 +76,17 @@ func (x *execution) atLeader(ctx context.Context) error {
 
 // leaderRun runs a Job on a local replica.
 type leaderRun struct {
-	c       *Coordinator
-	replica *partition.Replica
-	job     *Job
-	keys    [][]byte
-	request op.RequestID // zero unless the job was shipped
-	reply   []byte       // of a shipped job, set by its Run
-	applied bool         // attempts wait until the writes in flight on their keys are applied
-	retried bool
+	c         *Coordinator
+	replica   *partition.Replica
+	job       *Job
+	keys      [][]byte
+	request   op.RequestID // zero unless the job was shipped
+	reply     []byte       // of a shipped job, set by its Run
+	applied   bool         // attempts wait until the writes in flight on their keys are applied
+	retried   bool
+	conflicts int
+	claims    []op.Name    // of the last attempt that has met a pessimistic lock
+	turn      *router.Turn // nil until the job waits for one
 	// unchecked is the ID of this attempt if its estimate of the time must be checked. Otherwise its TS is 0.
 	unchecked tso.ID
 	failure   error // the error of the last Job.Run
@@ -94,6 +100,7 @@ const recordedReplyBytes = 1 << 10
 // op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
 func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	l.applied = len(l.job.Watches) > 0
+	defer func() { l.turn.End() }()
 	for until := time.Now().Add(l.c.retryTime()); ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
@@ -102,10 +109,19 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
 			l.applied = true
 		case err == keyqueue.ErrKeyBusy:
+		case err == keyqueue.ErrLocked:
+			asked := time.Now()
+			l.turn = cmp.Or(l.turn, l.c.router.NewTurn())
+			if l.turn.Await(ctx, l.claims) != nil {
+				return op.Result{Status: op.Again}, nil
+			}
+			until = until.Add(time.Since(asked))
 		case err != ErrConflict:
 			return res, err
 		case l.retried && time.Now().After(until):
 			return op.Result{Status: op.Again}, nil
+		default:
+			l.conflicts++
 		}
 	}
 }
@@ -134,7 +150,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	}
 	l.reply = nil // A watch can end the attempt before Job.Run.
 	t := l.c.newTx(start, began)
-	t.leader = &atLeader{t: t, latch: latch, applied: l.applied}
+	t.leader = &atLeader{t: t, latch: latch, applied: l.applied, conflicts: l.conflicts}
 	done, failure := t.run(ctx, l.job.Watches, l.job.Run)
 	l.pages = t.set.pages.reads + t.set.pageWrites
 	if err := l.interruption(t); err != nil {
@@ -156,6 +172,11 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 		return op.Result{}, errDeclined
 	}
 	res, err := l.commit(ctx, t.leader, o, records)
+	if err == keyqueue.ErrLocked {
+		l.claims = t.set.claims()
+	} else if err == nil && len(records) == 0 {
+		l.turn.EndForRetry(0)
+	}
 	res.Done = done || failure != nil
 	return res, err
 }

@@ -49,6 +49,10 @@ type execution struct {
 	latched   bool      // attempts with intents first wait for latches
 	impatient bool      // a long wait for a latch fails the job
 	until     time.Time // when the retries end; set at the first conflict
+
+	claims []op.Name       // the writes of the last attempt that has met a pessimistic lock
+	locked map[string]bool // by keyOf, the names on which attempts have met one
+	turn   *router.Turn    // nil until the job waits for one
 }
 
 // Run runs a Job as one transaction.
@@ -113,16 +117,24 @@ func (x *execution) choose() path {
 
 // run makes attempts until one neither conflicts nor is declined.
 func (x *execution) run(ctx context.Context) (Outcome, error) {
+	defer func() { x.turn.End() }()
 	for {
 		p := x.choose()
 		x.out = Outcome{}
 		err := x.attempt(ctx, p)
+		if locked := lockedNames(err); len(locked) > 0 {
+			err = x.passLocks(ctx, locked)
+			if err == nil {
+				continue
+			}
+		}
 		switch {
 		case err == errDeclined && p != pathSnapshot:
 			x.declined |= p
 		case err == errContendedKey:
 			x.declineUnless(pathShared, x.c.contended.Any(x.keys))
 		case errors.Is(err, commit.ErrPreconditionFailed) && !errors.Is(err, ErrConflict):
+			x.turn.EndForRetry(0)
 			return Outcome{Results: x.out.Results}, nil
 		case !errors.Is(err, ErrConflict) || err == ErrContended:
 			x.out.Done = x.out.Done && err == nil
@@ -233,6 +245,8 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 	res, err := x.c.driver.Direct(ctx, &commit.Known{Txn: txn, Ops: ops, Watches: x.job.Watches, Latched: latches != nil, BusyPrimary: x.c.hint(busy)})
 	x.out = Outcome{Done: true, Results: res.Results}
 	switch {
+	case len(lockedNames(err)) > 0:
+		x.claims = slices.Collect(op.Claims(&op.Multi{Ops: ops}))
 	case errors.Is(err, ErrConflict):
 		x.noteConflict(x.keys, written, nil)
 	case errors.Is(err, errTooLarge):
@@ -281,6 +295,10 @@ func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
 	switch {
 	case err == errContendedKey:
 		x.keys = slices.Concat(x.keys, t.set.keys(), t.contendedKeys)
+	case err == nil && t.set.writes == 0:
+		x.turn.EndForRetry(0)
+	case len(lockedNames(err)) > 0:
+		x.claims = t.set.claims()
 	case errors.Is(err, ErrConflict) && !t.readIntents: // With read intents, it may have met other readers.
 		x.noteConflict(t.set.keys(), t.set.writtenKeys(), latches)
 	}
@@ -304,6 +322,10 @@ func (x *execution) begin(ctx context.Context, latches *latchSet) (t *tx, err er
 	if latches != nil {
 		t.start = latches.id
 	}
+	if x.job.ofMembers {
+		t.locked = x.locked
+	}
+	t.defersHolds = x.conflicts > 0
 	t.protects = x.conflicts == 0 && x.c.hint(!x.latched && len(x.job.Keys) > 0)
 	t.avoidsContention = x.declined&pathShared == 0
 	t.set.overdraft = overdraftAllowed

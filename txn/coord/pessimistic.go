@@ -17,7 +17,7 @@ import (
 )
 
 // lockSet holds the locks of a pessimistic transaction. They live only in the memory of the
-// partition leaders, and make other pessimistic transactions wait instead of conflict. Safety does
+// partition leaders, and make other writers and pessimistic transactions wait instead of conflict. Safety does
 // not depend on them: the transaction commits like any other.
 //
 // The transaction locks a name and then reads its latest version, so it sees the writes of the
@@ -33,7 +33,8 @@ type lockSet struct {
 	t           *tx
 	scans       []op.ScannedRange // ranges that are locked as a whole
 	locked      int
-	stopRenewal func() // nil unless the locks are renewed
+	preempted   []op.Name // the names whose locks writers have taken away, as far as confirm has learned
+	stopRenewal func()    // nil unless the locks are renewed
 
 	mu     sync.Mutex        // the renewal reads the fields below
 	names  []op.Name         // names whose locks were requested, even if the grant was lost
@@ -83,6 +84,11 @@ func (l *lockSet) lockRange(ctx context.Context, s op.ScannedRange) error {
 	}
 	l.locked++
 	l.scans = append(l.scans, s)
+	return t.advanceToNow(ctx)
+}
+
+// advanceToNow is advanceSnapshot to a fresh timestamp.
+func (t *tx) advanceToNow(ctx context.Context) error {
 	at, err := t.c.router.Now(ctx, 1)
 	if err != nil {
 		return err
@@ -123,7 +129,7 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 		case out.Err != nil:
 			return out.Err
 		case out.Status == op.Conflict:
-			return ErrConflict
+			return commit.Conflict(commit.Wounded, out.Contention().Names...)
 		case out.Done:
 			return nil
 		}
@@ -168,8 +174,9 @@ func (l *lockSet) confirm(ctx context.Context) error {
 	}
 	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm, 2*l.t.c.paced(l.t.c.o.Deadline))) {
 		if out.Status == op.Conflict {
-			return ErrConflict
+			return commit.Conflict(commit.Wounded, out.Contention().Names...)
 		}
+		l.preempted = append(l.preempted, out.Contention().Names...)
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func TestSnapshotAdvances(t *testing.T) {
 
 		y := w.begin(w.c, locking)
 		w.want([]string{y.text(a)}, "0")
-		w.must(set(a, "1"), set(b, "2")) // plain writes do not wait for locks
+		w.must(set(a, "1"), set(b, "2")) // takes the lock away
 		if _, err := y.try(get(b)); !errors.Is(err, coord.ErrConflict) {
 			w.t.Errorf("the new value of one name beside the old one of another: %v", err)
 		}
@@ -320,5 +320,26 @@ func TestLocksOutliveTheirNodeBriefly(t *testing.T) {
 			<-done
 			second.mustCommit()
 		}
+	})
+}
+
+// A transaction that gets a lock during another commit reads the result of that commit.
+func TestLockWaitsForARunningCommit(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		a := w.keys[0]
+		x, y := w.begin(w.other, locking), w.begin(w.c, coord.BeginOptions{})
+		y.do(incr(a))
+		var running sync.WaitGroup
+		w.hooks.set(nil, func(phase string, _ []op.Op) error {
+			if phase == "prewrite" {
+				running.Go(func() { x.do(incr(a)) })
+				time.Sleep(1500 * time.Millisecond) // The turn of y expires before it has a commit timestamp.
+			}
+			return nil
+		})
+		y.mustCommit()
+		running.Wait()
+		x.mustCommit()
+		w.want(w.values(a), "2")
 	})
 }

@@ -1,22 +1,88 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/locks"
+	"kahuna/txn/commit"
 )
 
-// The preconditions IFHELD and LEASE only read their lock or lease, and the commit validates that like any other read.
-// So they can run at the leader and in a step, unlike the operations that change a lock or a lease.
+// The preconditions IFHELD and LEASE only read their lock or lease, so they can run at the leader and in a step, unlike
+// the operations that change one. The commit then validates that read like any other, which is cheapest. But an extension
+// of the lock fails that validation. An interactive transaction, and a job that has conflicted, therefore defer IFHELD: their
+// commit asks the lock's partition whether the token still holds the lock.
 
 // takesPrecondition reports whether o is a precondition that can run at the leader or in a step. No latch holds up the
-// changes of a lock or a lease. Steps that keep conflicting therefore go on without those that depend on one.
+// changes of a lock or a lease, so a job that keeps conflicting there runs alone on a snapshot instead.
 func (t *tx) takesPrecondition(o op.Op) bool {
-	return (o.Kind() == op.KindLockHeld || o.Kind() == op.KindLeaseAttach) && (t.steps == nil || t.steps.attempt <= 1)
+	conflicting := t.steps != nil && t.steps.attempt > 1 || t.steps == nil && t.leader.conflicts > 1
+	return (o.Kind() == op.KindLockHeld || o.Kind() == op.KindLeaseAttach) && !conflicting
+}
+
+// heldLock identifies an op.LockHeld.
+type heldLock struct {
+	name  string
+	token op.Timestamp
+}
+
+// deferHold runs IFHELD without adding the lock to the working set. Unless it has decided, the caller must read the lock.
+func (t *tx) deferHold(ctx context.Context, precondition op.Op) (held, decided bool, err error) {
+	o, ok := precondition.(*op.LockHeld)
+	if !ok || !t.defersHolds || t.set.find(o.Target()) != nil {
+		return false, false, nil
+	}
+	id := heldLock{string(o.Name), o.Token}
+	if t.holds[id] != nil {
+		return true, true, nil
+	}
+	if t.locks != nil { // A pessimistic transaction reads the latest versions.
+		if err := t.advanceToNow(ctx); err != nil {
+			return false, false, err
+		}
+	}
+	held, version, err := t.heldInSnapshot(ctx, o)
+	if err != nil || !held {
+		// Another transaction may still commit the grant of a token that is newer than the lock's version.
+		return false, version >= o.Token, err
+	}
+	if t.holds == nil {
+		t.holds = map[heldLock]*op.LockHeld{}
+	}
+	t.holds[id] = o
+	t.set.bytes += nameBytes + 2*len(o.Name)
+	return true, true, t.set.checkLimits()
+}
+
+// deferredHolds returns the conditions for commit.Buffered.Holds. If a lock has joined the working set after its
+// condition, the commit validates its version, so the condition only needs to be true in the snapshot.
+func (t *tx) deferredHolds(ctx context.Context) (holds []op.Op, err error) {
+	for _, o := range t.holds {
+		if t.set.find(o.Target()) == nil {
+			holds = append(holds, o)
+			continue
+		}
+		if held, _, err := t.heldInSnapshot(ctx, o); err != nil || !held {
+			return nil, cmp.Or(err, commit.Conflict(commit.HoldEnded, o.Target()))
+		}
+	}
+	return holds, nil
+}
+
+// heldInSnapshot runs IFHELD on the snapshot alone, and also returns the timestamp of the lock's version there.
+func (t *tx) heldInSnapshot(ctx context.Context, o *op.LockHeld) (held bool, version op.Timestamp, err error) {
+	scratch := t.c.newTx(t.snap, time.Now())
+	lock, err := scratch.touch(ctx, o.Target())
+	if err != nil {
+		return false, 0, err
+	}
+	res, err := locks.Held(view{t: scratch, ctx: ctx, now: t.snap}, o)
+	return res.Done, lock.seen.TS, err
 }
 
 // checkInStep runs a precondition of a step. A step whose precondition does not hold for certain runs alone, where

@@ -121,3 +121,39 @@ func TestStepsOnALease(t *testing.T) {
 		expect("sealed", 0, func(int) {})
 	})
 }
+
+// A job that takes longer than the interval between renewals still commits, unless the hold ends.
+func TestFencedJobOutlastsRenewals(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Shipper(), time.Second })
+		key, owner := w.keys[0], []byte("me")
+		for _, name := range byteKeys("{"+key+"}lock", w.keys[1]) {
+			token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: owner, TTLMilli: 60000})[0].Int)
+			write := func(value string) {
+				began := time.Now()
+				_, err := w.c.Run(w.t.Context(), &coord.Job{Keys: [][]byte{[]byte(key), name}, Run: func(tx coord.Doer) error {
+					out := tx.Do(w.t.Context(), []op.Op{&op.LockHeld{Name: name, Token: token}})[0]
+					if out.Done {
+						out = tx.Do(w.t.Context(), []op.Op{set(key, value)})[0]
+						time.Sleep(10 * time.Millisecond)
+						w.must(&op.LockExtend{Name: name, Owner: owner, TTLMilli: 60000})
+					}
+					return out.Err
+				}})
+				if took := time.Since(began); err != nil || took > time.Second/2 {
+					w.t.Errorf("lock %s: %v after %v", name, err, took)
+				}
+			}
+			write(string(name))
+			w.hooks.once("prewrite", func() error {
+				w.hooks.once("prewrite", func() error { // This attempt has deferred the condition.
+					w.must(&op.LockRelease{Name: name, Owner: owner})
+					return nil
+				})
+				return nil
+			})
+			write("late")
+			w.want(w.values(key), string(name))
+		}
+	})
+}

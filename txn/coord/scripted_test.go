@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
@@ -125,3 +126,7 @@ func with(change func(*Options), run func(*scriptedRouter) error) func(*scripted
 
 func retrying(o *Options)  { o.Retry = time.Second }
 func twoPhases(o *Options) { o.Direct = false }
+
+func (*scriptedRouter) WritersWait() bool { return false }
+
+func (*scriptedRouter) NewTurn() *router.Turn { return nil }

@@ -106,7 +106,7 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 		}
 		fits := len(replies)+len(reply)+binary.MaxVarintLen32 <= room || anyFirst && i == 0
 		t.steps.metEvent = failure == nil && t.stepHasExcludedEvent()
-		if t.err == nil && (reply == nil || !fits || t.steps.metEvent || !t.steps.admits(&t.set)) {
+		if t.err == nil && (reply == nil || !fits || t.steps.metEvent || t.stepWritesLocked() || !t.steps.admits(&t.set)) {
 			t.err = errRunsAlone
 		}
 		if t.err != nil {

@@ -9,6 +9,7 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/txn/commit"
 )
 
 // tx is one attempt of a transaction: its snapshot, reads and pending writes. It is not safe for
@@ -33,6 +34,11 @@ type tx struct {
 
 	// newHolds are the locks to which an interactive transaction has added a holder.
 	newHolds [][]byte
+	// defersHolds lets the commit check IFHELD as a condition, and holds has these conditions; see deferHold.
+	defersHolds bool
+	holds       map[heldLock]*op.LockHeld
+	// locked has the names, by keyOf, that a step must not write because of their pessimistic locks.
+	locked map[string]bool
 
 	interactive bool // the record is at op.TxnPrimary instead of the first written name
 	unvalidated bool // the reads do not belong to a snapshot yet; see prefetch.go
@@ -147,6 +153,9 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	case *op.LockHeld, *op.LeaseAttach:
 		if t.steps != nil {
 			return t.checkInStep(ctx, o)
+		}
+		if held, decided, err := t.deferHold(ctx, o); decided || err != nil {
+			return op.Result{Done: held}, err
 		}
 	case *op.Restore: // The pages that it reads are not part of a reply, and the cache is bounded.
 		ctx = router.WithMeter(ctx, nil)
@@ -268,7 +277,7 @@ func (t *tx) readAt(ctx context.Context, at op.Timestamp, ops []op.Op) []op.Outc
 func (t *tx) readRange(ctx context.Context, o op.Op) (op.Result, error) {
 	res, err := t.read(ctx, o)
 	if err == nil && res.Status == op.Collected {
-		err = ErrConflict
+		err = commit.Conflict(commit.Changed)
 	}
 	return res, err
 }
@@ -361,7 +370,7 @@ func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) (
 			return nil, out[i].Err
 		}
 		if out[i].Status == op.Collected {
-			return nil, ErrConflict // a newer version has replaced a NOREV one
+			return nil, commit.Conflict(commit.Changed, ids[i]) // a newer version has replaced a NOREV one
 		}
 	}
 	return out, nil

@@ -24,6 +24,10 @@ func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
 		return 0, err
 	}
 	b := t.buffered(max(swept, t.set.pages.stagedAt))
+	b.Holds, err = t.deferredHolds(ctx)
+	if err != nil {
+		return 0, err
+	}
 	b.Txn, err = t.timeLimits(ctx)
 	if err != nil {
 		return 0, err

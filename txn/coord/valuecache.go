@@ -5,6 +5,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/txn/commit"
 )
 
 // valueCache tracks the values that a transaction has read. They can be read from the snapshot
@@ -39,7 +40,7 @@ func (t *tx) reload(ctx context.Context, n *name) (mvcc.Record, error) {
 		return mvcc.Record{}, err
 	}
 	if !res.Found || res.TS != n.seen.TS {
-		return mvcc.Record{}, ErrConflict // a newer version has replaced a NOREV one
+		return mvcc.Record{}, commit.Conflict(commit.Changed, n.id) // a newer version has replaced a NOREV one
 	}
 	n.record.Value, n.evicted = res.Value, false
 	r := n.record

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/internal/op"
+	"kahuna/txn/commit"
 )
 
 // A lock's leader keeps a LockAcquire from overtaking the lock's waiters (see package locktable). A
@@ -19,8 +20,8 @@ func (t *tx) behindWaiters(ctx context.Context, o op.Op) (op.Op, error) {
 	if !ok {
 		return o, nil
 	}
-	waiters, err := t.hasWaiters(ctx, acquire.Name)
-	if waiters {
+	awaited, err := t.awaited(ctx, acquire.Name)
+	if awaited != nil {
 		return new(op.LockRenew(*acquire)), nil
 	}
 	return o, err
@@ -35,32 +36,32 @@ func (t *tx) noteNewHold(o op.Op, res *op.Result) {
 
 // checkNewHolds returns ErrConflict if a lock to which the transaction adds a holder has waiters.
 func (t *tx) checkNewHolds(ctx context.Context) error {
-	waiters, err := t.hasWaiters(ctx, t.newHolds...)
-	if waiters {
-		return ErrConflict
+	awaited, err := t.awaited(ctx, t.newHolds...)
+	if awaited != nil {
+		return commit.Conflict(commit.Awaited, *awaited)
 	}
 	return err
 }
 
-// hasWaiters reports whether one of the locks has a waiter now. It returns ErrConflict if a grant to
+// awaited returns one of the locks that has a waiter now, or nil. It returns ErrConflict if a grant to
 // the last waiters is in flight, because that grant changes a lock that the transaction has read.
-func (t *tx) hasWaiters(ctx context.Context, locks ...[]byte) (bool, error) {
+func (t *tx) awaited(ctx context.Context, locks ...[]byte) (*op.Name, error) {
 	if len(locks) == 0 {
-		return false, nil
+		return nil, nil
 	}
 	ops := make([]op.Op, len(locks))
 	for i, name := range locks {
 		ops[i] = &op.LockQueue{Name: name, Limit: 1}
 	}
-	for _, out := range t.c.router.Do(ctx, ops) {
+	for i, out := range t.c.router.Do(ctx, ops) {
 		switch {
 		case out.Err != nil:
-			return false, out.Err
+			return nil, out.Err
 		case len(out.Sub) > 0:
-			return true, nil
+			return new(op.Lock(locks[i])), nil
 		case out.Int > 0 || out.Status != op.OK:
-			return false, ErrConflict
+			return nil, commit.Conflict(commit.Changing, op.Lock(locks[i]))
 		}
 	}
-	return false, nil
+	return nil, nil
 }

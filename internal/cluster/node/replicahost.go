@@ -22,7 +22,7 @@ func (h replicaHost) config(id uint32) partition.Config {
 	cfg := partition.Config{
 		ID: id, Node: n.cfg.Identity.Node(), Groups: n.groups, Store: n.store, Clock: n.cfg.Clock, Logger: n.cfg.Logger,
 		Version: n.router.Version(), Pace: n.router.Pace(), Metrics: &n.metrics, Host: h, Observer: h,
-		Limits: n.cfg.Partition,
+		Limits: n.cfg.Partition, WritersWait: n.router.WritersWait,
 	}
 	cfg.Limits.Waiters = h.waiters
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.

@@ -60,7 +60,7 @@ func (r *Replica) PrepareRead(ctx context.Context, by Confirmer, at op.Timestamp
 	switch kind := ops[0].Kind(); {
 	case p.term == 0:
 		p.err = ErrNotLeader
-	case len(ops) == 1 && (kind == op.KindPessimisticLock || kind == op.KindKeyLatch):
+	case len(ops) == 1 && (kind == op.KindPessimisticLock || kind == op.KindWriterTurn || kind == op.KindKeyLatch):
 	case at == mvcc.Latest:
 		r.reader.startClockIfNeeded(&p)
 		p.err = r.prepareLatest(ctx, ops, by)
@@ -78,7 +78,11 @@ func (p *PreparedRead) Run(ctx context.Context) ([]op.Result, error) {
 	}
 	r.countReads(ops)
 	if o, ok := ops[0].(*op.PessimisticLock); ok && len(ops) == 1 {
-		res, err := r.pessimistic.Run(ctx, o)
+		res, err := r.proposer.latches.RunPessimistic(ctx, o)
+		return []op.Result{res}, err
+	}
+	if o, ok := ops[0].(*op.WriterTurn); ok && len(ops) == 1 {
+		res, err := r.pessimistic.RunTurn(ctx, o)
 		return []op.Result{res}, err
 	}
 	if o, ok := ops[0].(*op.KeyLatch); ok && len(ops) == 1 {

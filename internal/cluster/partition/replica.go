@@ -43,6 +43,8 @@ type Config struct {
 	Version *clusterversion.Tracker
 	// Pace lengthens the timeouts that wait for writes. It may be nil.
 	Pace *pace.Meter
+	// WritersWait reports whether pessimistic locks hold up other writers. It may be nil.
+	WritersWait func() bool
 	// Node is this node's id in the Raft group.
 	Node      string
 	Bootstrap []raftgroup.Peer
@@ -130,16 +132,20 @@ func Open(cfg Config) (*Replica, error) {
 		LastProposed: func() time.Duration { return time.Duration(r.proposer.lastProposed.Load()) },
 		LeaseDue:     cfg.Observer.LeaseDue, Fatal: r.fatal,
 	})
+	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
+	latches := keyqueue.NewLatches(keyqueue.Deps{
+		Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads, Pace: cfg.Pace,
+		Locks: r.pessimistic, WritersWait: func() bool { return cfg.WritersWait != nil && cfg.WritersWait() },
+	})
 	r.proposer = proposer{
 		core:      &r.core,
 		queue:     queue,
-		latches:   keyqueue.NewLatches(keyqueue.Deps{Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads, Pace: cfg.Pace}),
+		latches:   latches,
 		appending: newAppendGate(),
 		entries:   make(chan entry, raftgroup.InFlightMax),
 		annotate:  r.locks.Annotate,
 	}
 	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate, fetcher: newTimestampFetcher(r.ctx, cfg.Timestamps)}
-	r.pessimistic = keyqueue.NewPessimisticLocks(r.ctx, cfg.Clock)
 	machine.Observe(r.observe)
 	machine.OnRange = r.rangeChanged
 	machine.OnFlush = cfg.Observer.Flushed
@@ -368,6 +374,9 @@ func (r *Replica) Stats() (written, read, entries uint64) {
 
 // PessimisticLocks returns the number of names and ranges that pessimistic transactions have locked at this replica.
 func (r *Replica) PessimisticLocks() int { return r.pessimistic.Held() }
+
+// WriterHasTurn reports whether a writer of a name waits for a pessimistic lock, or is about to write after such a wait.
+func (r *Replica) WriterHasTurn(n op.Name) bool { return r.pessimistic.Reserved(n) }
 
 // Measure updates and returns the partition's load. Call it about once a second from one goroutine,
 // with the monotonic time. If the load has been at least busy operations per second for the

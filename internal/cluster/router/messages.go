@@ -19,8 +19,8 @@ var (
 	// Late copy: it has a request ID, which the log applies once. A request that a node refuses leaves no record
 	// there, so each attempt also runs once.
 	writeMethod = rpc.NewMethod[writeRequest, rpc.Raw](rpc.Write).Once()
-	// Late copy: it reads, which at most raises the max read timestamp to one that was allocated. An op.KeyLatch
-	// or op.PessimisticLock is a hint that can delay or abort other transactions; the log validates every commit.
+	// Late copy: it reads, which at most raises the max read timestamp to one that was allocated. An op.KeyLatch,
+	// op.PessimisticLock or op.WriterTurn is a hint that can delay or abort other transactions; the log validates every commit.
 	readMethod = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
 	// Late copy: see readMethod.
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)

@@ -22,7 +22,9 @@ import (
 const DefaultTimeout = 5 * time.Second
 
 // DefaultConfig returns the defaults of the fields that are settings.
-func DefaultConfig() Config { return Config{Timeout: DefaultTimeout, MaxStaleness: 5 * time.Second} }
+func DefaultConfig() Config {
+	return Config{Timeout: DefaultTimeout, MaxStaleness: 5 * time.Second, WriterWait: time.Second}
+}
 
 // Config holds the settings of a Router.
 type Config struct {
@@ -30,6 +32,8 @@ type Config struct {
 	Timeout time.Duration
 	// MaxStaleness limits the age of the state that a replica read returns.
 	MaxStaleness time.Duration
+	// WriterWait is how long a write waits for pessimistic locks before it takes them away.
+	WriterWait time.Duration
 	// HeartbeatTimeout is that of raftgroup.Timing, and has the same default.
 	HeartbeatTimeout time.Duration
 }
@@ -57,6 +61,7 @@ type Router struct {
 	mergedInto func(id uint32) *partition.Replica
 	checkDisk  func(op.Op) error
 	timeout    time.Duration
+	writerWait time.Duration
 	pace       pace.Meter
 	running    taskgroup.Group
 	queues     sync.Map // The *forwardQueue of each queueKey.
@@ -79,6 +84,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		mergedInto: deps.MergedInto,
 		checkDisk:  deps.CheckDisk,
 		timeout:    cfg.Timeout,
+		writerWait: cfg.WriterWait,
 		pace:       pace.Meter{OwnSync: deps.OwnSync},
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}

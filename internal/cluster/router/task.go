@@ -21,7 +21,9 @@ type task struct {
 	ctx       context.Context
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
-	freed     bool  // Whether the last round resolved an intent or passed a barrier.
+	freed     bool  // Whether the last round resolved an intent, or passed a barrier or a pessimistic lock.
+	locked    bool  // Whether a pessimistic lock has refused a write in the last round.
+	turn      *Turn // Nil until that happens.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	failed    bool  // Whether a whole batch has failed.
@@ -39,11 +41,15 @@ type task struct {
 // run retries until every operation has an outcome, or the pass of the request must end.
 func (t *task) run() {
 	var backoff Backoff
+	defer t.endTurn()
 	for {
 		before := len(t.remaining)
 		t.round()
 		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || passFull(t.ctx, t.size) {
 			return
+		}
+		if t.locked {
+			t.awaitTurn()
 		}
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
 			backoff = Backoff{}
@@ -113,7 +119,7 @@ func (b *batch) isLocalRead() bool { return b.err == nil && b.pending == nil }
 // round sends each remaining operation once. It submits all writes and forwarded batches first, and
 // runs the local reads while those are in flight.
 func (t *task) round() {
-	t.cause, t.freed, t.gated = nil, false, false
+	t.cause, t.freed, t.gated, t.locked = nil, false, false, false
 	before := noteTimeLeft(t.ctx)
 	batches, rest := t.buildBatches()
 	for _, b := range batches {
@@ -266,6 +272,7 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 		res := results[k]
 		if res.Status.Retryable() {
 			t.allowRetry()
+			t.locked = t.locked || res.Contention().Locked
 		}
 		if res.Status == op.Blocked {
 			if t.conflicts(res.Intent, t.out[i].Intent, b.reads) {

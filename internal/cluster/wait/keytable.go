@@ -174,6 +174,10 @@ func (t *KeyTable) expire(q *keyQueue, w *keyWaiter) {
 	defer t.mu.Unlock()
 	switch w.state {
 	case woken:
+		if q.replica.WriterHasTurn(op.Key([]byte(q.id.key))) { // Its attempt may be waiting for a pessimistic lock.
+			w.stop = time.AfterFunc(t.s.wakeTime(), func() { t.expire(q, w) }).Stop
+			return
+		}
 		t.evict(q, func(other *keyWaiter) bool { return other.node == w.node })
 	case detached:
 		q.remove(w, nil)

@@ -318,7 +318,11 @@ func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timest
 	if err := a.startPrewrittenLeases(o, ts); err != nil {
 		return op.Result{}, err
 	}
-	return txn.Prewrite(w, ts, o, snapshot)
+	res, err := txn.Prewrite(w, ts, o, snapshot)
+	if res.Status == op.Conflict && a.next.Version < op.V7 { // The deduplication table stores the result.
+		res.SetContention(op.Contention{})
+	}
+	return res, err
 }
 
 // ruleSets holds the Run functions of the rule packages. The first that handles an operation decides.

@@ -41,7 +41,8 @@ func TestContention(t *testing.T) {
 			t.Error(workload.Summary(found))
 		}
 		least := workload.Counts{"dependencies ww": 200, "dependencies wr": 200, "dependencies rw": 200, "pipelined plain": 50,
-			"pipelined exec": 50, "pipelined script": 50, "single exec": 10, "single script": 10, "acked by n0": 50, "acked by n1": 50, "acked by n2": 50}
+			"pipelined exec": 50, "pipelined script": 50, "single exec": 10, "single script": 10, "single pessimistic": 3,
+			"acked by n0": 50, "acked by n1": 50, "acked by n2": 50}
 		if err := load.Counts().AtLeast(least); err != nil {
 			t.Error(err)
 		}

@@ -47,6 +47,9 @@ type Deps struct {
 	Queue   *proposal.Queue
 	Leads   func() bool
 	Pace    *pace.Meter
+	Locks   *PessimisticLocks
+	// WritersWait reports whether Locks hold up other writers.
+	WritersWait func() bool
 }
 
 // NewLatches returns an empty table.

@@ -21,9 +21,10 @@ import (
 // table is a Latches over a real state machine. The test takes the place of the proposer.
 type table struct {
 	*Latches
-	t       *testing.T
-	deposed atomic.Bool
-	stop    context.CancelCauseFunc
+	t           *testing.T
+	deposed     atomic.Bool
+	writersPass bool
+	stop        context.CancelCauseFunc
 }
 
 // middle is the end of the table's partition. It owns the keys that begin with "{b}", and not those
@@ -52,7 +53,8 @@ func withTable(t *testing.T, test func(t *testing.T, l *table)) {
 		defer stop(nil)
 		l := &table{t: t, stop: stop}
 		queue := proposal.NewQueue(proposal.Limits{QueueOps: 100, QueueBytes: 1 << 20, EntryOps: 100, EntryBytes: 1 << 20})
-		l.Latches = NewLatches(Deps{Ctx: ctx, Machine: machine, Queue: queue, Leads: func() bool { return !l.deposed.Load() }})
+		l.Latches = NewLatches(Deps{Ctx: ctx, Machine: machine, Queue: queue, Leads: func() bool { return !l.deposed.Load() },
+			Locks: NewPessimisticLocks(ctx, &manualClock{}), WritersWait: func() bool { return !l.writersPass }})
 		test(t, l)
 	})
 }

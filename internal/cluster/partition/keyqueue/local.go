@@ -162,7 +162,7 @@ func (u *Latch) Submit(o *op.Effects, records []mvcc.Record) (*proposal.Pending,
 	p.AcceptsTimestamp = u.AcceptsTimestamp
 	err := proposal.ErrNotLeader
 	if t.deps.Leads() && t.deps.Machine.FrozenFor().By == 0 {
-		err = t.deps.Queue.Put(p)
+		err = t.enqueue(p)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

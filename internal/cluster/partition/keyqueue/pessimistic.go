@@ -21,17 +21,20 @@ import (
 // The table uses wound-wait (Rosenkrantz, Stearns and Lewis, 1978). An older transaction takes a
 // lock away from a younger one, which gets Conflict on its next request or confirmation. A younger
 // transaction waits, and the oldest waiter goes first. Deadlock is impossible, because a
-// transaction waits only for older ones or for confirmed ones, which never wait.
+// transaction waits only for older ones or for confirmed ones, which never wait. Other writers take turns with the
+// transactions; see turns.go.
 type PessimisticLocks struct {
-	replica context.Context
-	clock   clock.Clock
-	mu      sync.Mutex // never held across a wait
-	txns    map[op.TxnID]*lockHolder
-	names   map[string]*nameLock
-	ranges  []rangeLock
-	waiting []*pessimisticWaiter // sorted by start timestamp
-	freed   bool                 // a lock was released and the waiters have not all been retried
-	purged  time.Duration        // when expired holders were last removed
+	replica  context.Context
+	clock    clock.Clock
+	mu       sync.RWMutex // never held across a wait; taken after Latches.mu and before the proposal queue's mutex
+	txns     map[op.TxnID]*lockHolder
+	names    map[string]*nameLock
+	ranges   []rangeLock
+	turns    map[uint64]*turn          // by op.WriterTurn.ID
+	reserved map[string]map[*turn]bool // by lockKey, like names
+	waiting  []*pessimisticWaiter      // sorted by start timestamp
+	freed    bool                      // a lock was released and the waiters have not all been retried
+	purged   time.Duration             // when expired holders were last removed
 }
 
 // lockHolder is a transaction that has requested locks in this partition.
@@ -41,7 +44,25 @@ type lockHolder struct {
 	names     []string
 	confirmed bool
 	wounded   bool
+	lost      []op.Name     // a name whose lock was taken away, if one is known
+	dropped   chan struct{} // closed when the locks end; nil unless a writer waits for that
 }
+
+func (x *lockHolder) whenDropped() <-chan struct{} {
+	if x.dropped == nil {
+		x.dropped = make(chan struct{})
+	}
+	return x.dropped
+}
+
+func (x *lockHolder) wakeWriters() {
+	if x.dropped != nil {
+		close(x.dropped)
+		x.dropped = nil
+	}
+}
+
+func lockKey(n op.Name) string { return string(storage.AppendCurrent(nil, n)) }
 
 type nameLock struct {
 	name op.Name
@@ -82,7 +103,11 @@ func (a *PessimisticLocks) Reset() {
 	for _, w := range a.waiting {
 		close(w.done)
 	}
+	for _, x := range a.txns {
+		x.wakeWriters()
+	}
 	a.waiting, a.ranges = nil, nil
+	a.turns, a.reserved = map[uint64]*turn{}, map[string]map[*turn]bool{}
 	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
 }
 
@@ -130,7 +155,8 @@ func (a *PessimisticLocks) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.
 	}
 	res, ended := a.take(o)
 	if ended || len(a.waiting) >= pessimisticWaitersMax {
-		return nil, op.Result{Done: !ended || res.Done, Status: res.Status}
+		res.Done = res.Done || !ended
+		return nil, res
 	}
 	w := &pessimisticWaiter{o: o, done: make(chan op.Result, 1)}
 	at, _ := slices.BinarySearchFunc(a.waiting, o.Txn, func(w *pessimisticWaiter, id op.TxnID) int { return cmp.Compare(w.o.Txn, id) })
@@ -154,7 +180,7 @@ func (a *PessimisticLocks) cancel(w *pessimisticWaiter) (res op.Result, ok bool)
 func (a *PessimisticLocks) take(o *op.PessimisticLock) (res op.Result, ended bool) {
 	x := a.holder(o.Txn)
 	if x.wounded {
-		return op.Result{Status: op.Conflict}, true
+		return op.ConflictOn(x.lost...), true
 	}
 	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
 	conflicts := a.conflicts(x, o)
@@ -163,12 +189,25 @@ func (a *PessimisticLocks) take(o *op.PessimisticLock) (res op.Result, ended boo
 			return res, false
 		}
 	}
+	if a.followsWriter(o) {
+		return res, false
+	}
 	for _, other := range conflicts {
-		other.wounded = true
+		other.wounded, other.lost = true, a.lockedBy(other, o.Names)
 		a.drop(other)
 	}
 	a.grant(x, o)
 	return op.Result{Done: true}, true
+}
+
+// lockedBy returns the first of names that a transaction has locked, or none.
+func (a *PessimisticLocks) lockedBy(x *lockHolder, names []op.Name) []op.Name {
+	for _, n := range names {
+		if l := a.names[lockKey(n)]; l != nil && l.by == x {
+			return []op.Name{n}
+		}
+	}
+	return nil
 }
 
 func (a *PessimisticLocks) holder(id op.TxnID) *lockHolder {
@@ -190,7 +229,7 @@ func (a *PessimisticLocks) release(id op.TxnID) {
 
 func (a *PessimisticLocks) grant(x *lockHolder, o *op.PessimisticLock) {
 	for _, n := range o.Names {
-		key := string(storage.AppendCurrent(nil, n))
+		key := lockKey(n)
 		if a.names[key] == nil && len(a.names) < pessimisticLocksMax {
 			a.names[key] = &nameLock{n, x}
 			x.names = append(x.names, key)
@@ -211,7 +250,7 @@ func (a *PessimisticLocks) conflicts(x *lockHolder, o *op.PessimisticLock) (othe
 		}
 	}
 	for _, n := range o.Names {
-		if l := a.names[string(storage.AppendCurrent(nil, n))]; l != nil {
+		if l := a.names[lockKey(n)]; l != nil {
 			add(l.by)
 		}
 		for i := range a.ranges {
@@ -242,11 +281,13 @@ func (a *PessimisticLocks) confirm(o *op.PessimisticLock) op.Result {
 		return op.Result{Done: true}
 	}
 	if x.wounded {
-		return op.Result{Status: op.Conflict}
+		return op.ConflictOn(x.lost...)
 	}
 	x.confirmed = true
 	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
-	return op.Result{Done: true}
+	res := op.Result{Done: true} // A writer that has taken the locks may have changed nothing, so the validation decides.
+	res.SetContention(op.Contention{Names: x.lost})
+	return res
 }
 
 // renew extends the locks of a transaction, if it has any.
@@ -262,6 +303,7 @@ func (a *PessimisticLocks) drop(x *lockHolder) {
 		delete(a.names, key)
 	}
 	x.names = nil
+	x.wakeWriters()
 	a.ranges = slices.DeleteFunc(a.ranges, func(l rangeLock) bool { return l.by == x })
 	a.freed = true
 }

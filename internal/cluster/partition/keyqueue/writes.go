@@ -34,7 +34,7 @@ type waitingWrites struct {
 // Admit queues a batch for the log, now or when its write latch is granted.
 func (t *Latches) Admit(p *proposal.Pending) error {
 	if t.inUse.Load() == 0 || !slices.ContainsFunc(p.Ops, waitsForLatch) {
-		return t.deps.Queue.Put(p)
+		return t.enqueue(p)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -153,7 +153,7 @@ func (t *Latches) put(p *proposal.Pending) error {
 			return false
 		})
 	}
-	return t.deps.Queue.Put(p)
+	return t.enqueue(p)
 }
 
 // putRejecting queues a batch without its writes that would have to wait.

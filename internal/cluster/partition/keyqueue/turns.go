@@ -1,0 +1,148 @@
+package keyqueue
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/op"
+)
+
+// A write to a name that a pessimistic transaction has locked is refused (refusal.go). The writer then holds no latch
+// and no intent, and asks for a turn: it reserves all its names, waits until none is locked, and writes again.
+//
+// A reservation holds up only transactions, and never reads or other writers. In the order of wound-wait it ranks
+// directly after the youngest transaction that the writer waits for, in any partition:
+//
+//   - Younger transactions wait for it, so the writer does not starve.
+//   - That transaction and older ones may still lock the reserved names. Every chain of waits therefore leads to ever
+//     older transactions, and cannot form a cycle.
+//   - It also ranks after the oldest transaction that waits for earlier reservations, so transactions do not starve.
+
+// turn is the reservation of a writer.
+type turn struct {
+	keys   []string // by lockKey
+	after  op.TxnID // as in op.WriterTurn
+	expiry *time.Timer
+}
+
+// RunTurn executes a WriterTurn operation, waiting for up to its WaitMilli.
+func (a *PessimisticLocks) RunTurn(ctx context.Context, o *op.WriterTurn) (op.Result, error) {
+	timer := time.NewTimer(time.Duration(o.WaitMilli) * time.Millisecond)
+	defer timer.Stop()
+	for {
+		holder, dropped := a.updateTurn(o)
+		res := op.Result{Done: holder == 0, TS: holder}
+		if res.Done || holder > o.After {
+			return res, nil
+		}
+		select {
+		case <-dropped:
+		case <-timer.C:
+			return res, nil
+		case <-ctx.Done():
+			return op.Result{}, proposal.ErrNotLeader
+		case <-a.replica.Done():
+			return op.Result{}, context.Cause(a.replica)
+		}
+	}
+}
+
+// updateTurn applies a request to its reservation. It returns the youngest transaction that has locked one of the names,
+// or 0, and a channel that is closed when that transaction's locks end.
+func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, dropped <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.purge()
+	defer a.wake()
+	u, ttl := a.turns[o.ID], time.Duration(o.TTLMilli)*time.Millisecond
+	switch {
+	case u != nil:
+		u.expiry.Reset(ttl)
+	case o.Act != op.TurnEnd:
+		u = a.reserve(o, ttl)
+	}
+	if o.Act == op.TurnEnd {
+		return 0, nil
+	}
+	for _, key := range u.keys {
+		switch l := a.names[key]; {
+		case l == nil:
+		case o.Act == op.TurnPreempt && l.by.id <= o.After: // A late copy leaves later transactions alone.
+			l.by.lost = []op.Name{l.name}
+			a.drop(l.by)
+		case l.by.id > youngest:
+			youngest, dropped = l.by.id, l.by.whenDropped()
+		}
+	}
+	after := max(u.after, o.After, youngest)
+	if o.Act == op.TurnPreempt && youngest == 0 {
+		after = 0
+	}
+	a.freed = a.freed || after > u.after
+	u.after = after
+	return youngest, dropped
+}
+
+func (a *PessimisticLocks) reserve(o *op.WriterTurn, ttl time.Duration) *turn {
+	u := &turn{}
+	for _, n := range o.Names {
+		key := lockKey(n)
+		if a.reserved[key] == nil {
+			a.reserved[key] = map[*turn]bool{}
+		}
+		a.reserved[key][u] = true
+		u.keys = append(u.keys, key)
+	}
+	awaitsEarlierTurn := func(n op.Name) bool {
+		key := lockKey(n)
+		return a.reserved[key][u] && len(a.reserved[key]) > 1 && a.names[key] == nil
+	}
+	for _, w := range a.waiting {
+		if slices.ContainsFunc(w.o.Names, awaitsEarlierTurn) {
+			u.after = w.o.Txn
+			break
+		}
+	}
+	id := o.ID
+	u.expiry = time.AfterFunc(ttl, func() { a.endTurn(id, u) })
+	a.turns[id] = u
+	return u
+}
+
+func (a *PessimisticLocks) endTurn(id uint64, u *turn) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.turns[id] != u {
+		return
+	}
+	delete(a.turns, id)
+	for _, key := range u.keys {
+		delete(a.reserved[key], u)
+		if len(a.reserved[key]) == 0 {
+			delete(a.reserved, key)
+		}
+	}
+	a.freed = true
+	a.wake()
+}
+
+// followsWriter reports whether a request for locks must wait for a reservation.
+func (a *PessimisticLocks) followsWriter(o *op.PessimisticLock) bool {
+	for i := 0; len(a.reserved) > 0 && i < len(o.Names); i++ {
+		for u := range a.reserved[lockKey(o.Names[i])] {
+			if u.after < o.Txn {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Reserved reports whether a writer awaits or has its turn on a name.
+func (a *PessimisticLocks) Reserved(n op.Name) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return len(a.reserved[lockKey(n)]) > 0
+}
