@@ -232,8 +232,9 @@ func findTable(run []*listedTable, key []byte) int {
 	return sort.Search(len(run), func(i int) bool { return y.CompareKeys(run[i].last, key) >= 0 })
 }
 
-// checkGet verifies what a point read needs. key ends with the read's version.
-func (l *listing) checkGet(key []byte) error {
+// get searches each table that may hold the key.
+func (l *listing) get(q *lookup) error {
+	key := q.key
 	hash := y.Hash(y.ParseKey(key))
 	for _, run := range l.runs {
 		i := findTable(run, key)
@@ -242,7 +243,7 @@ func (l *listing) checkGet(key []byte) error {
 		}
 		admitted, err := run[i].MayHold(hash)
 		if admitted {
-			err = run[i].checkGet(key)
+			err = run[i].get(q)
 		}
 		if err != nil {
 			return err
