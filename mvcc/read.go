@@ -272,11 +272,26 @@ func CurrentTimestamp(r Reader, n op.Name) (op.Timestamp, error) {
 	return s.TS, err
 }
 
-// AnswersRead reports whether an encoded current record alone answers a read at a timestamp: the
-// version is not newer than that, the name has no intent, and the value is inline.
-func AnswersRead(value []byte, at op.Timestamp) bool {
-	s, err := decode(value)
-	return err == nil && !s.intent && s.chunks == 0 && s.TS > 0 && s.TS <= at
+// AnswersRead reports whether a read at a timestamp selects the version in an encoded current record: the
+// version is not newer than that, and the name has no intent. chunksAt is the timestamp under which the
+// value's chunks are stored, or 0 if the value is inline.
+func AnswersRead(record []byte, at op.Timestamp) (chunksAt op.Timestamp, ok bool) {
+	s, err := decode(record)
+	if s.chunks > 0 {
+		chunksAt = s.TS
+	}
+	return chunksAt, err == nil && !s.intent && s.TS > 0 && s.TS <= at
+}
+
+// Inline returns a copy of an encoded record that contains the value from its stored chunk. It returns
+// nil unless the chunk is the whole value. The result is for reads, and must not be stored.
+func Inline(record, chunk []byte) []byte {
+	s, err := decode(record)
+	if err != nil || uint64(len(chunk)) != 1+s.chunks || chunk[0] != recordFormat {
+		return nil
+	}
+	s.chunks, s.Value = 0, chunk[1:]
+	return s.encode()
 }
 
 // HasIntent reports whether an encoded current record has the intent flag.

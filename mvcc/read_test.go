@@ -24,7 +24,7 @@ func TestCurrentRecords(t *testing.T) {
 		"live":   "1@2#1 live@4 live@5 answers",
 		"due":    "1@2#1 live@4 answers expires@5",
 		"gone":   "deleted@2#2 answers tombstone dead@2",
-		"large":  "2000B@2#1 live@4 live@5",
+		"large":  "2000B@2#1 live@4 live@5 answers chunks@2",
 		"locked": "intent on {k}locked",
 		"new":    "intent on {k}new",
 	} {
@@ -41,8 +41,13 @@ func TestCurrentRecords(t *testing.T) {
 		})
 		raw := storage.AppendCurrent(nil, n)
 		value := f.memory[string(raw)]
-		if mvcc.AnswersRead(value, 2) && !mvcc.AnswersRead(value, 1) {
+		_, early := mvcc.AnswersRead(value, 1)
+		chunksAt, answers := mvcc.AnswersRead(value, 2)
+		if answers && !early {
 			got += " answers"
+		}
+		if chunksAt != 0 {
+			got += fmt.Sprint(" chunks@", chunksAt)
 		}
 		if is, _ := mvcc.IsTombstone(value); is {
 			got += " tombstone"

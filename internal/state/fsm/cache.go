@@ -1,9 +1,7 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -12,14 +10,15 @@ import (
 	"kahuna/internal/storage"
 )
 
-// Caches is the memory for current records and pages that the replicas of a node share.
+// Caches is the memory for current records, pages and chunks that the replicas of a node share.
 type Caches struct {
 	// AfterWrite, if set, is called on the apply goroutine after a batch has written a record to the cache,
 	// where readers see it before the batch ends. Simulations pause in it.
 	AfterWrite func()
 
 	records *recordcache.Cache
-	// pages is separate, so that a busy collection does not evict the records of other keys.
+	// pages holds the pages of collections and all chunks. It is separate, so that neither a busy collection
+	// nor large values evict the records of other keys and of locks.
 	pages *recordcache.Cache
 	// children maps the IDs of split children that are not open yet to their *recordcache.View.
 	children sync.Map
@@ -75,10 +74,12 @@ func newRecordCache() *recordCache {
 func (c *recordCache) beginBatch() {
 	c.generation.Add(1)
 	c.records.Begin()
+	c.pages.Begin()
 }
 
 func (c *recordCache) endBatch() {
 	c.records.End()
+	c.pages.End()
 	c.generation.Add(1)
 }
 
@@ -99,17 +100,16 @@ func (c *recordCache) viewFor(key []byte) *recordcache.View {
 	return c.records
 }
 
-// peek looks up a current record or a chunk of a page. Any goroutine may call it.
+// peek looks up a current record or a chunk. Any goroutine may call it.
 func (c *recordCache) peek(key []byte) (r cached, ok bool) {
 	if isCurrent(key) {
 		return c.viewFor(key).Get(key)
 	}
-	if isPageChunk(key) {
-		page, suffix := cutChunkSuffix(key)
-		r, _ = c.pages.Get(page)
-		r.Value, ok = bytes.CutPrefix(r.Value, suffix)
+	if isFirstChunk(key) {
+		r.Value = c.useChunk(key, clip)
+		r.Exists = r.Value != nil
 	}
-	return r, ok
+	return r, r.Exists
 }
 
 func isCurrent(key []byte) bool { return key[0] == byte(storage.KindCurrent) }
@@ -143,35 +143,13 @@ func (c *recordCache) wrote(key, value []byte, exists bool) {
 
 // put caches the value of a key. It ignores the kinds of keys that are not cached.
 func (c *recordCache) put(key, value []byte, exists bool) {
-	if isCurrent(key) {
+	switch {
+	case isCurrent(key):
 		c.viewFor(key).Put(key, cached{Value: value, Exists: exists})
-	}
-	if !isPageChunk(key) {
-		return
-	}
-	page, suffix := cutChunkSuffix(key)
-	if exists && len(value) <= cachedChunkBytesMax {
-		c.pages.Put(page, cached{Value: slices.Concat(suffix, value), Exists: true})
-	} else if _, known := c.peek(key); known {
-		c.pages.Forget(page)
+	case isFirstChunk(key):
+		c.putChunk(key, value, exists)
 	}
 }
 
 // deleted records a deletion of a key that is unlikely to be read again.
 func (c *recordCache) deleted(key []byte) { c.viewFor(key).Forget(key) }
-
-// Most pages are too long for their record and are stored as one chunk. The cache keeps one chunk
-// for each page, so a new version replaces the old one. The entry's key is the chunk's key without
-// the timestamp and the chunk number, and these precede its value.
-const (
-	chunkSuffixBytes = 8 + 2
-	// cachedChunkBytesMax admits the nodes of a tree, but not long elements.
-	cachedChunkBytesMax = 4 << 10
-)
-
-func isPageChunk(key []byte) bool { return key[0] == byte(storage.KindChunk) && isPage(key) }
-
-func cutChunkSuffix(key []byte) (page, suffix []byte) {
-	n := len(key) - chunkSuffixBytes
-	return key[:n], key[n:]
-}

@@ -9,29 +9,50 @@ import (
 	"kahuna/mvcc"
 )
 
+// Ticket lets a reader of a snapshot use a replica's caches. The zero value uses none.
+type Ticket struct {
+	cache           *recordCache
+	records, chunks recordcache.Ticket
+}
+
 // CacheTicket returns a ticket for Caching. Call it before taking the snapshot.
-func (m *Machine) CacheTicket() recordcache.Ticket {
-	t := m.cache.records.Ticket()
+func (m *Machine) CacheTicket() Ticket {
+	t := Ticket{m.cache, m.cache.records.Ticket(), m.cache.pages.Ticket()}
 	if m.restores.Load() != m.restored.Load() { // The store holds part of a Raft snapshot.
-		return recordcache.Ticket{}
+		return Ticket{}
 	}
 	return t
 }
 
-// Caching returns a reader that adds the current records that it reads from r to the cache.
-func Caching(r mvcc.Reader, t recordcache.Ticket) mvcc.Reader { return &cachingReader{r, t} }
+// Caching returns a reader that adds the current records and chunks that it reads from r to the cache, except
+// those of pages. It prefers a cached chunk to that of r.
+func Caching(r mvcc.Reader, t Ticket) mvcc.Reader { return &cachingReader{r, t} }
 
 type cachingReader struct {
 	mvcc.Reader
-	ticket recordcache.Ticket
+	ticket Ticket
 }
 
 func (r *cachingReader) Get(key []byte) ([]byte, bool, error) {
+	if isFirstChunk(key) && !isPage(key) && r.ticket.cache != nil {
+		return r.getChunk(key)
+	}
 	value, exists, err := r.Reader.Get(key)
 	if err == nil && isCurrent(key) && !isPage(key) {
-		r.ticket.Fill(key, cached{Value: value, Exists: exists})
+		r.ticket.records.Fill(key, cached{Value: value, Exists: exists})
 	}
 	return value, exists, err
+}
+
+func (r *cachingReader) getChunk(key []byte) ([]byte, bool, error) {
+	if e, ok := r.ticket.cache.peek(key); ok {
+		return e.Value, true, nil
+	}
+	chunk, exists, err := r.Reader.Get(key)
+	if err == nil && exists && len(chunk) <= cachedChunkBytesMax {
+		r.ticket.chunks.Fill(chunkEntry(key, chunk))
+	}
+	return chunk, exists, err
 }
 
 // coldEntries is for how many entries after a cache miss the replica prefetches. Prefetching decodes
@@ -59,7 +80,7 @@ type Prefetch struct {
 // goroutine may call it.
 func (m *Machine) NewPrefetch(index uint64, data []byte) *Prefetch {
 	// The ticket precedes the state, so a range that a merge adds is complete in the store.
-	p := &Prefetch{m: m, index: index, restores: m.Restores(), ticket: m.CacheTicket()}
+	p := &Prefetch{m: m, index: index, restores: m.Restores(), ticket: m.CacheTicket().records}
 	s := m.state.Load()
 	if s.Index >= index {
 		return p

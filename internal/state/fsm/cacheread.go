@@ -15,7 +15,7 @@ const cachedReadBytesMax = 256 << 10
 
 var errNotCached = errors.New("record is not cached")
 
-// cacheReader reads current records and the chunks of pages from the cache alone. Everything else is errNotCached.
+// cacheReader reads current records and chunks from the cache alone. Everything else is errNotCached.
 type cacheReader struct {
 	noFallback
 	c          *recordCache
@@ -134,8 +134,8 @@ type timestampReader struct {
 
 func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
 	if isCurrent(key) {
-		if e, ok := r.c.peek(key); ok && e.Exists && mvcc.AnswersRead(e.Value, r.at) {
-			return e.Value, true, nil
+		if record := r.c.recordAt(key, r.at); record != nil {
+			return record, true, nil
 		}
 	}
 	return r.Reader.Get(key)

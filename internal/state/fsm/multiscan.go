@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
-	"kahuna/internal/state/recordcache"
 	"kahuna/mvcc"
 )
 
@@ -13,7 +12,7 @@ type Part struct {
 	Machine  *Machine
 	From, To op.Position
 	// Ticket, which may be zero, is the result of Machine.CacheTicket from before the snapshot.
-	Ticket recordcache.Ticket
+	Ticket Ticket
 }
 
 // ScanPartitions runs an ordered Scan over parts of several partitions in one store. They share the

@@ -12,12 +12,14 @@ import (
 // the key did not exist.
 func Set(v mvcc.View, o *op.Set) (op.Result, error) {
 	n := op.Key(o.Key)
-	cur, found, err := v.Get(n)
+	c := condition{o.Cond, o.CondValue, o.CondRev}
+	needsOld := o.WantOld || c.readsValue()
+	// A loaded value counts against the limits of a log entry, so older versions must still load it.
+	cur, found, err := lookUp(v, n, needsOld || v.Version() < op.V7)
 	if err != nil {
 		return op.Result{}, err
 	}
-	c := condition{o.Cond, o.CondValue, o.CondRev}
-	if found && cur.Type != op.TypeString && (o.WantOld || c.readsValue()) {
+	if found && cur.Type != op.TypeString && needsOld {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	var res op.Result

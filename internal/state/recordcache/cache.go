@@ -9,8 +9,8 @@
 //
 //   - Every batch gets a stamp from a counter, and every entry keeps the stamp of its last write.
 //   - A ticket holds the lowest stamp of any batch of its replica that had not committed yet.
-//   - If such a batch has written the key, then either the entry is still cached, or its shard has
-//     dropped an entry with a stamp at or above the ticket's. Fill does nothing in both cases.
+//   - If such a batch has written the key, then a stamp at or above the ticket's is on the cached entry,
+//     or was on an entry that its shard has dropped. Fill does nothing in both cases.
 package recordcache
 
 import (
@@ -131,6 +131,19 @@ func (v *View) Get(key []byte) (r Record, ok bool) {
 	return s.get(n)
 }
 
+// Use is like Get, but returns what extract makes of the value, or nil if none is cached. extract must not
+// keep the value or use the cache.
+func (v *View) Use(key []byte, extract func(value []byte) []byte) []byte {
+	s, n := v.cache.lock(v.owner.Load(), key)
+	defer s.mu.Unlock()
+	_, e := s.find(n)
+	if e == nil || !e.has(flagExists) {
+		return nil
+	}
+	e.set(flagUsed)
+	return extract(e.value())
+}
+
 // Peek is like Get, but does not count as a use.
 func (v *View) Peek(key []byte) (r Record, ok bool) {
 	s, n := v.cache.lock(v.owner.Load(), key)
@@ -193,14 +206,18 @@ func (v *View) Ticket() Ticket {
 	return Ticket{v.cache, v.owner.Load(), v.cache.stamps.Load() + 1}
 }
 
-// Fill caches a copy of a record, unless it may be out of date.
+// Fill caches a copy of a record, unless it may be out of date. It replaces an entry from before the ticket.
 func (t Ticket) Fill(key []byte, r Record) {
 	if t.cache == nil {
 		return
 	}
 	s, n := t.cache.lock(t.owner, key)
 	defer s.mu.Unlock()
-	if _, e := s.find(n); e == nil && s.dropped < t.since {
-		s.put(n, r, 0)
+	var stamp uint64
+	if _, e := s.find(n); e != nil {
+		stamp = e.stamp()
+	}
+	if max(stamp, s.dropped) < t.since {
+		s.put(n, r, stamp)
 	}
 }

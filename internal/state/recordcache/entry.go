@@ -16,7 +16,7 @@ const (
 	headerBytes = 24
 	alignBytes  = 16
 	// entryBytesMax excludes only records with very long keys, because values above 1 KiB are not
-	// part of their record, and the pages of collections have at most 4 KiB.
+	// part of their record, and a cached chunk has at most 7 KiB.
 	entryBytesMax = 8 << 10
 )
 
