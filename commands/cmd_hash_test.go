@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kahuna/commands/command"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // Neither the arguments nor a reply can exceed the limits, and a rejected write changes nothing.
@@ -79,7 +79,7 @@ func TestRandomFields(t *testing.T) {
 // elements returns the bulk strings of an array reply.
 func elements(t *testing.T, reply string) (list []string) {
 	t.Helper()
-	if _, err := resp.ReadRaw(bufio.NewReader(strings.NewReader(reply))); err != nil || reply[0] != '*' {
+	if _, err := resptest.ReadRaw(bufio.NewReader(strings.NewReader(reply))); err != nil || reply[0] != '*' {
 		t.Fatalf("%q: %v", reply, err)
 	}
 	lines := strings.Split(reply, "\r\n")

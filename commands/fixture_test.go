@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // fixture is a Handler over a fake backend with a manual clock.
@@ -132,7 +133,7 @@ func (c *client) call(args []string) (string, error) {
 func wellFormed(text string, n int) bool {
 	r := bufio.NewReader(strings.NewReader(text))
 	for range n {
-		if _, err := resp.ReadRaw(r); err != nil {
+		if _, err := resptest.ReadRaw(r); err != nil {
 			return false
 		}
 	}

@@ -264,7 +264,7 @@ func (r *run) ask(snap mvcc.Reader, key seenAt) string {
 // expiry index entry to a current version.
 func (r *run) noChunkIsLeft() {
 	for _, p := range storetest.Pairs(r.t, r.store, storage.KindChunk) {
-		n, ts, _, err := storage.ParseChunk(p.Key)
+		n, ts, _, err := storetest.ParseChunk(p.Key)
 		if err != nil {
 			r.t.Fatal(err)
 		}

@@ -293,15 +293,3 @@ func Inline(record, chunk []byte) []byte {
 	s.chunks, s.Value = 0, chunk[1:]
 	return s.encode()
 }
-
-// HasIntent reports whether an encoded current record has the intent flag.
-func HasIntent(value []byte) (bool, error) {
-	s, err := decode(value)
-	return s.intent, err
-}
-
-// IsTombstone reports whether an encoded current record is a tombstone.
-func IsTombstone(value []byte) (bool, error) {
-	s, err := decode(value)
-	return s.TS > 0 && s.Deleted, err
-}

@@ -23,7 +23,7 @@ func TestCurrentRecords(t *testing.T) {
 	for name, want := range map[string]string{
 		"live":   "1@2#1 live@4 live@5 answers",
 		"due":    "1@2#1 live@4 answers expires@5",
-		"gone":   "deleted@2#2 answers tombstone dead@2",
+		"gone":   "deleted@2#2 answers dead@2",
 		"large":  "2000B@2#1 live@4 live@5 answers chunks@2",
 		"locked": "intent on {k}locked",
 		"new":    "intent on {k}new",
@@ -48,9 +48,6 @@ func TestCurrentRecords(t *testing.T) {
 		}
 		if chunksAt != 0 {
 			got += fmt.Sprint(" chunks@", chunksAt)
-		}
-		if is, _ := mvcc.IsTombstone(value); is {
-			got += " tombstone"
 		}
 		if at, ok := mvcc.Tombstone(value); ok {
 			got += fmt.Sprint(" dead@", at)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // Redis starts a redis-server on a free loopback port for the duration of the test, which becomes part
@@ -74,7 +74,7 @@ func Dial(t testing.TB, addr string) Call {
 		if _, err := c.Write(Encode(args)); err != nil {
 			return "", err
 		}
-		return resp.ReadRaw(r)
+		return resptest.ReadRaw(r)
 	}
 }
 

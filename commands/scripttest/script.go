@@ -19,7 +19,7 @@ import (
 	"strings"
 	"testing"
 
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // Step is one command of a script.
@@ -146,7 +146,7 @@ func sorted(reply string) []string {
 	}
 	var all []string
 	for {
-		e, err := resp.ReadRaw(r)
+		e, err := resptest.ReadRaw(r)
 		if err != nil {
 			slices.Sort(all)
 			return append(all, head)

@@ -58,19 +58,6 @@ func ParseHistory(key []byte) (op.Name, op.Timestamp, error) {
 	return withSub(n, sub), op.Timestamp(^binary.BigEndian.Uint64(rest)), nil
 }
 
-// ParseChunk returns the name, timestamp and chunk number of a KindChunk key.
-func ParseChunk(key []byte) (op.Name, op.Timestamp, uint16, error) {
-	n, rest, err := cutNamed(key, KindChunk)
-	if err != nil {
-		return op.Name{}, 0, 0, err
-	}
-	sub, rest, ok := cutEscaped(rest)
-	if !ok || len(rest) != 10 {
-		return op.Name{}, 0, 0, ErrBadKey
-	}
-	return withSub(n, sub), op.Timestamp(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint16(rest[8:]), nil
-}
-
 // ParseRecord returns the primary key (without Sub) and transaction ID of a KindRecord key.
 func ParseRecord(key []byte) (primary op.Name, txn op.TxnID, err error) {
 	if len(key) < 3 || key[0] != byte(KindRecord) {

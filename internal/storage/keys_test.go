@@ -115,16 +115,14 @@ func roundTrip(t *testing.T, n op.Name, ts op.Timestamp) {
 	check("intent", got, ts, err)
 	got, at, err := ParseHistory(AppendHistory(nil, n, ts))
 	check("history", got, at, err)
-	got, at, chunk, err := ParseChunk(AppendChunk(nil, n, ts, 77))
-	check("chunk", got, at, err)
 	at, got, err = ParseExpiry(AppendExpiry(nil, ts, n))
 	check("due", got, at, err)
 	got, at, err = ParseRecord(AppendRecord(nil, n, ts))
 	got.Sub = n.Sub
 	check("record", got, at, err)
 	p, what, rest, err := ParsePartition(append(AppendPartition(nil, 9, 'a'), "rest"...))
-	if chunk != 77 || p != 9 || what != 'a' || string(rest) != "rest" || err != nil {
-		t.Fatal(chunk, p, what, rest, err)
+	if p != 9 || what != 'a' || string(rest) != "rest" || err != nil {
+		t.Fatal(p, what, rest, err)
 	}
 }
 
@@ -214,9 +212,6 @@ func FuzzParse(f *testing.F) {
 		}
 		if n, ts, err := ParseHistory(key); err == nil {
 			same(AppendHistory(nil, n, ts), 2)
-		}
-		if n, ts, c, err := ParseChunk(key); err == nil {
-			same(AppendChunk(nil, n, ts, c), 2)
 		}
 		if n, txn, err := ParseRecord(key); err == nil {
 			same(AppendRecord(nil, n, txn), 1)

@@ -40,7 +40,7 @@ func describe(p Pair) string {
 		n, err = storage.ParseIntent(p.Key)
 		return text(err, "%s intent %s", Name(n), intent(p.Value))
 	case storage.KindChunk:
-		n, ts, part, err = storage.ParseChunk(p.Key)
+		n, ts, part, err = ParseChunk(p.Key)
 		return text(err, "%s chunk %d of %s: %d bytes", Name(n), part, viewtest.Time(ts), len(p.Value)-1)
 	case storage.KindRecord:
 		n, ts, err = storage.ParseRecord(p.Key)
@@ -146,4 +146,15 @@ func record(b []byte) string {
 // Status formats the status of a transaction record.
 func Status(s op.TxnStatus) string {
 	return [...]string{"none", op.TxnPending: "pending", op.TxnCommitted: "committed", op.TxnAborted: "aborted"}[s]
+}
+
+// ParseChunk returns the name, timestamp and chunk number of a storage.KindChunk key.
+func ParseChunk(key []byte) (op.Name, op.Timestamp, uint16, error) {
+	end := len(key) - 2
+	if end < 1 || key[0] != byte(storage.KindChunk) {
+		return op.Name{}, 0, 0, storage.ErrBadKey
+	}
+	// Up to the number, the layout is that of a history key, which inverts the timestamp.
+	n, inverted, err := storage.ParseHistory(append([]byte{byte(storage.KindHistory)}, key[1:end]...))
+	return n, ^inverted, binary.BigEndian.Uint16(key[end:]), err
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // TestHandshakes replays the handshakes of clients. In a file, the lines "> words" are sent in one
@@ -54,7 +54,7 @@ func playHandshake(t *testing.T, path string) {
 				t.Fatal(err)
 			}
 			out = nil
-			got, err := resp.ReadRaw(in)
+			got, err := resptest.ReadRaw(in)
 			if err != nil {
 				t.Fatalf("line %d: %v", n+1, err)
 			}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 var (
@@ -162,7 +162,7 @@ func pipeline(t *testing.T, addr string, lines [][]string) (replies []string) {
 	}
 	in := bufio.NewReader(c)
 	for _, args := range lines {
-		reply, err := resp.ReadRaw(in)
+		reply, err := resptest.ReadRaw(in)
 		if err != nil {
 			t.Fatalf("%s: %q: %v", addr, args, err)
 		}

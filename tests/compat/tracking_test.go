@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // trackingClient is a connection that separates replies from push messages.
@@ -35,7 +35,7 @@ func dialTracking(t *testing.T, addr string, resp3 bool, everything *atomic.Int3
 	go func() {
 		r := bufio.NewReader(conn)
 		for {
-			frame, err := resp.ReadRaw(r)
+			frame, err := resptest.ReadRaw(r)
 			switch {
 			case err != nil:
 				close(c.replies)

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
@@ -215,7 +215,7 @@ func TestJobAfterAStepOfClusterTime(t *testing.T) {
 	}
 }
 
-func testJobAfterAStep(w *crowd, wall *clock.Skewed, step time.Duration, writes bool) {
+func testJobAfterAStep(w *crowd, wall *clocktest.Skewed, step time.Duration, writes bool) {
 	w.run(0, set("k", "v"))
 	wall.Set(clustertest.Epoch + step)
 	time.Sleep(10 * time.Second)

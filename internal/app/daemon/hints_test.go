@@ -11,7 +11,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
-	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 // isDataCommand reports whether a command, which may be unknown, concerns neither the connection nor the node.
@@ -49,7 +49,7 @@ func (c *pipeClient) play(steps []scripttest.Step, length func() int) (replies [
 		}
 		go c.Write(request)
 		for _, step := range pipeline {
-			reply, err := resp.ReadRaw(c.in)
+			reply, err := resptest.ReadRaw(c.in)
 			if err != nil {
 				c.t.Fatalf("line %d: %q: %v", step.Line, step.Args, err)
 			}

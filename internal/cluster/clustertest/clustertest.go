@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/raftgroup"
@@ -20,8 +21,8 @@ import (
 const Epoch = 30 * 365 * 24 * time.Hour
 
 // Clock returns a wall clock that starts in 2029 and that a test can move.
-func Clock() *clock.Skewed {
-	c := clock.Skew(clock.Real())
+func Clock() *clocktest.Skewed {
+	c := clocktest.Skew(clock.Real())
 	c.Set(Epoch)
 	return c
 }

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -92,8 +93,9 @@ func (i *inspector) current() error {
 		if err != nil {
 			return err
 		}
-		blocked, err := mvcc.HasIntent(value)
-		if err != nil {
+		_, err = mvcc.Current(i.snap, name)
+		_, blocked := errors.AsType[*mvcc.IntentError](err)
+		if err != nil && !blocked {
 			return fmt.Errorf("%q: %w", name.Key, err)
 		}
 		var intent *mvcc.IntentError
@@ -176,13 +178,24 @@ func (i *inspector) counts(replicas []*partition.Replica) error {
 // versions checks that every old version is older than the current one, that every deletion has an
 // old version, and that no partition's safe point exceeds the cluster's.
 func (i *inspector) versions(replicas []*partition.Replica) error {
-	safe, err := gc.ReadSafePoint(i.snap)
+	safe, err := i.safePoint()
 	for _, r := range replicas {
 		if at := r.Machine().Safe(); r.ID() != fsm.Meta && at > safe {
 			i.wrong("partition %d has safe point %d, above the cluster's %d", r.ID(), at, safe)
 		}
 	}
 	return errors.Join(err, i.all(storage.KindHistory, i.oldVersion), i.all(storage.KindCurrent, i.currentVersion))
+}
+
+// safePoint returns the cluster's safe point.
+func (i *inspector) safePoint() (op.Timestamp, error) {
+	res, err := fsm.Read(i.snap, mvcc.Latest, &op.MetaGet{Key: []byte(gc.HistoryKey)})
+	if err != nil || len(res.Value) == 0 {
+		return 0, err
+	}
+	var history struct{ Safe op.Timestamp }
+	err = json.Unmarshal(res.Value, &history)
+	return history.Safe, err
 }
 
 func (i *inspector) oldVersion(key, _ []byte) error {
@@ -204,16 +217,15 @@ func (i *inspector) oldVersion(key, _ []byte) error {
 }
 
 func (i *inspector) currentVersion(key, value []byte) error {
-	deleted, err := mvcc.IsTombstone(value)
-	if err != nil {
-		return err
-	}
 	i.found.Versions++
-	if !deleted {
+	if mvcc.IsLive(value) {
 		return nil
 	}
 	n, err := storage.ParseCurrent(key)
 	if err != nil {
+		return err
+	}
+	if ts, err := mvcc.CurrentTimestamp(i.snap, n); err != nil || ts == 0 { // A name with only an intent has no version.
 		return err
 	}
 	lo := storage.AppendHistoryPrefix(nil, n)

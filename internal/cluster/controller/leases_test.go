@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
@@ -115,8 +116,8 @@ func runTuned(t *testing.T, nodes int, v1 bool, tune func(int, *node.Config), te
 // Transfers, splits and merges keep the remaining time, while the wall clocks jump.
 func TestLeasesSurviveOrderlyChanges(t *testing.T) {
 	longtest.SkipIfShort(t)
-	wall := map[int]*clock.Skewed{}
-	runTuned(t, 3, false, func(i int, cfg *node.Config) { wall[i] = cfg.Clock.(*clock.Skewed) }, func(t *testing.T, c *clustertest.Cluster) {
+	wall := map[int]*clocktest.Skewed{}
+	runTuned(t, 3, false, func(i int, cfg *node.Config) { wall[i] = cfg.Clock.(*clocktest.Skewed) }, func(t *testing.T, c *clustertest.Cluster) {
 		d := lockAll(t, c)
 		for round := range 3 {
 			time.Sleep(4 * time.Second)

@@ -15,7 +15,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/mvcc"
 )
 
 // HistoryKey is the meta store entry that holds historyState.
@@ -76,16 +75,6 @@ func decodeHistory(value []byte) (s historyState, err error) {
 		}
 	}
 	return s, err
-}
-
-// ReadSafePoint returns the cluster's safe point as it is in a snapshot of the local store.
-func ReadSafePoint(r mvcc.Reader) (op.Timestamp, error) {
-	res, err := fsm.Read(r, mvcc.Latest, &op.MetaGet{Key: []byte(HistoryKey)})
-	if err != nil {
-		return 0, err
-	}
-	s, err := decodeHistory(res.Value)
-	return s.Safe, err
 }
 
 // Local returns the safe point and the number of holds in this node's meta replica, which may be

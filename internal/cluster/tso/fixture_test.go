@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
@@ -87,7 +88,7 @@ func onFixture(t *testing.T, ids string, test func(f *fixture)) {
 }
 
 func (f *fixture) add(id string) {
-	n := &fakeNode{f: f, id: id, clock: clock.Skew(clock.Real()), fatal: make(chan error, 1)}
+	n := &fakeNode{f: f, id: id, clock: clocktest.Skew(clock.Real()), fatal: make(chan error, 1)}
 	n.term.Store(1)
 	e := rpc.New(fakePort{node: n}, id)
 	for _, other := range f.state.MetaVoters {
@@ -150,7 +151,7 @@ type fakeNode struct {
 	*Service
 	f      *fixture
 	id     string
-	clock  *clock.Skewed
+	clock  *clocktest.Skewed
 	stable fakeStable
 	fatal  chan error
 

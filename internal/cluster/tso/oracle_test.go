@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
 )
@@ -41,14 +42,14 @@ var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 // inBubble runs a test in virtual time, with a wall clock that starts at noon.
 func inBubble(t *testing.T, test func(*testing.T, *steppedClock)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &steppedClock{Skewed: clock.Skew(clock.Real())}
+		c := &steppedClock{Skewed: clocktest.Skew(clock.Real())}
 		c.step(time.Until(noon))
 		test(t, c)
 	})
 }
 
 type steppedClock struct {
-	*clock.Skewed
+	*clocktest.Skewed
 	offset time.Duration
 }
 

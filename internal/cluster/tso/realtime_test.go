@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
 	"kahuna/internal/base/testutil/longtest"
@@ -25,7 +25,7 @@ import (
 type world struct {
 	*clustertest.Cluster
 	t      *testing.T
-	clocks []*clock.Skewed
+	clocks []*clocktest.Skewed
 	log    logtest.Buffer
 
 	last op.Timestamp

@@ -41,7 +41,6 @@ type Token struct {
 type Decoder struct {
 	stream *bufio.Reader // nil when decoding from buf
 	buf    []byte
-	raw    *strings.Builder // if not nil, receives a copy of every byte read from stream
 }
 
 // NewDecoder returns a Decoder of the replies in b. Its tokens alias b.
@@ -111,9 +110,6 @@ func (d *Decoder) line() (line []byte, err error) {
 			return nil, malformed(line)
 		}
 	}
-	if d.raw != nil && err == nil {
-		d.raw.Write(line)
-	}
 	return line, err
 }
 
@@ -134,9 +130,6 @@ func (d *Decoder) bulk(n int) (b []byte, err error) {
 	if string(b[n:]) != "\r\n" {
 		return nil, malformed(b)
 	}
-	if d.raw != nil {
-		d.raw.Write(b)
-	}
 	return b[:n], nil
 }
 
@@ -156,13 +149,6 @@ type Reply struct {
 func ReadReply(in *bufio.Reader) (*Reply, error) {
 	d := Decoder{stream: in}
 	return d.reply(0)
-}
-
-// ReadRaw reads and validates one reply from in and returns its bytes.
-func ReadRaw(in *bufio.Reader) (string, error) {
-	d := Decoder{stream: in, raw: new(strings.Builder)}
-	_, err := d.reply(0)
-	return d.raw.String(), err
 }
 
 // Elements returns the encoded elements of an array reply. They alias b.

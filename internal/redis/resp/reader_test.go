@@ -27,9 +27,6 @@ func TestReadReply(t *testing.T) {
 		if r, err := ReadReply(stream(input + "+next\r\n")); err != nil || r.String() != want {
 			t.Errorf("ReadReply(%q) = %v, %v; want %s", input, r, err, want)
 		}
-		if raw, err := ReadRaw(stream(input + "+next\r\n")); err != nil || raw != input {
-			t.Errorf("ReadRaw(%q) = %q, %v", input, raw, err)
-		}
 	}
 }
 

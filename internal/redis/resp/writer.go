@@ -1,7 +1,7 @@
 // Package resp writes and reads replies of the Redis serialization protocol, versions 2 and 3.
 //
 // A Writer appends replies to a buffer in the protocol version of its client, so the command layer
-// chooses the type of a reply (map, null, double) and not its encoding. ReadReply, ReadRaw and
+// chooses the type of a reply (map, null, double) and not its encoding. ReadReply and
 // Decoder parse replies for clients, tests and scripts.
 package resp
 

@@ -10,6 +10,7 @@ import (
 
 	"kahuna/commands/scripttest"
 	"kahuna/internal/redis/resp"
+	"kahuna/internal/redis/resp/resptest"
 )
 
 var (
@@ -136,7 +137,7 @@ func (c *comparison) split(reply string, n int) []string {
 	r := bufio.NewReader(strings.NewReader(rest))
 	elements := make([]string, n)
 	for i := range elements {
-		element, err := resp.ReadRaw(r)
+		element, err := resptest.ReadRaw(r)
 		if err != nil {
 			c.t.Fatal(err)
 		}

@@ -106,7 +106,7 @@ func TestLargeValuesStayWithinTheirShareOfMemory(t *testing.T) {
 	const share = 256 << 10
 	r, caches := replicaAt(t, op.Newest), NewCaches(share, share)
 	r.UseCaches(caches)
-	lock := &op.Lock{Name: []byte("lock"), Owner: []byte("owner"), TTLMilli: 60_000}
+	lock := &op.LockAcquire{Name: []byte("lock"), Owner: []byte("owner"), TTLMilli: 60_000}
 	expect(t, r.do(RequestBatch{lock, set("small", "1")}), op.OK, op.OK)
 	check := func(after string) {
 		t.Helper()

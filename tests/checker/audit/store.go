@@ -18,6 +18,7 @@ import (
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
+	"kahuna/mvcc/storetest"
 	"kahuna/txn"
 )
 
@@ -138,7 +139,7 @@ func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error)
 	case storage.KindHistory:
 		n, _, err = storage.ParseHistory(key)
 	case storage.KindChunk:
-		n, _, _, err = storage.ParseChunk(key)
+		n, _, _, err = storetest.ParseChunk(key)
 	case storage.KindRecord:
 		n, _, err = storage.ParseRecord(key)
 	case storage.KindExpiry:
@@ -287,7 +288,7 @@ func leftLock(key, value []byte) string {
 	if err != nil || n.Space != op.SpaceLock {
 		return ""
 	}
-	if deleted, err := mvcc.IsTombstone(value); err != nil || deleted {
+	if _, deleted := mvcc.Tombstone(value); deleted {
 		return ""
 	}
 	return fmt.Sprintf("the lock %q", n.Key)

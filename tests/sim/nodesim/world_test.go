@@ -18,7 +18,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/clocktest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/partition/proposal"
@@ -79,7 +79,7 @@ type world struct {
 	dir        string
 	load       *workload.Workload
 	rng        *rand.Rand
-	clocks     []*clock.Skewed
+	clocks     []*clocktest.Skewed
 	dirs       []string
 	disks      []*disk // of the nodes that were opened last
 	boots      []int   // number of reboots, by node
