@@ -86,11 +86,12 @@ func TestMemoryFollowsTheLiveRecords(t *testing.T) {
 func TestRecordsInUseSurviveAScan(t *testing.T) {
 	v := New(256 << 10).NewView()
 	write(v, key(0), value("hot"))
+	write(v, key(-1), value("also hot"))
 	write(v, key(1), value("cold"))
 	for i := range 5000 {
 		write(v, key(2+i), Record{make([]byte, 200), true})
-		if _, ok := v.Get(key(0)); !ok {
-			t.Fatalf("the record in use was evicted after %d writes", i)
+		if _, ok := v.Get(key(0)); !ok || v.Use(key(-1), bytes.Clone) == nil {
+			t.Fatalf("a record in use was evicted after %d writes", i)
 		}
 	}
 	if v.Has(key(1)) {
@@ -206,5 +207,17 @@ func TestConcurrentFills(t *testing.T) {
 			store[i].Store(n)
 		}
 		v.End()
+	}
+}
+
+// A fill that replaces an entry must keep its stamp, which rejects older tickets.
+func TestFillKeepsTheStampOfAReplacedEntry(t *testing.T) {
+	v := New(0).NewView()
+	stale := v.Ticket()
+	write(v, key(0), value("written"))
+	v.Ticket().Fill(key(0), value("filled"))
+	stale.Fill(key(0), value("stale"))
+	if got, _ := v.Get(key(0)); string(got.Value) != "filled" {
+		t.Errorf("the record is %q, want filled", got.Value)
 	}
 }
