@@ -70,8 +70,7 @@ const (
 	// InPlace operations modify part of a possibly large value, and their result does not depend on
 	// how many versions are written. The router may coalesce adjacent ones on a key into a Multi.
 	InPlace
-	// Cleanup operations tidy up after a finished transaction. No client waits for them, so they
-	// may linger in the proposal queue to share a log entry with a client's write.
+	// Cleanup operations tidy up after a finished transaction. No client waits for them.
 	Cleanup
 	// PointRead operations are short reads of one key. They may share a forwarded message with the
 	// reads of other clients.

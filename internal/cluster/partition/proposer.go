@@ -273,7 +273,6 @@ func (pr *proposer) finishInDoubt(e entry, cause error) {
 }
 
 func (pr *proposer) deliver(batches []*proposal.Pending, results []op.Result) {
-	pr.queue.NoticeIntents(results)
 	for _, p := range batches {
 		n := len(p.Ops)
 		pr.annotate(p.Ops, results[:n])

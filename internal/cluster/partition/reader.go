@@ -17,7 +17,7 @@ import (
 // reader serves reads on the leader, from the record cache or from a storage snapshot.
 type reader struct {
 	*core
-	// queue is told about intents that reads run into, so that their clean-up does not linger.
+	// queue holds the resolutions of intents, for which a read may wait.
 	queue *proposal.Queue
 	// annotate adds what only the leader knows to results.
 	annotate func(ops []op.Op, results []op.Result)
@@ -282,7 +282,6 @@ func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op,
 	}
 	estimateRemaining(at, ops, results)
 	r.annotate(ops, results)
-	r.queue.NoticeIntents(results)
 	return appendAgain(results, unread), points.Expiry, nil
 }
 

@@ -43,7 +43,6 @@ type Pending struct {
 	OnDone func([]op.Result, error)
 
 	state   atomic.Int32
-	lingers bool // see linger.go
 	results []op.Result
 	err     error
 	done    chan struct{}

@@ -28,8 +28,7 @@ type Queue struct {
 	// ordinarySkipped is set if the urgent batches of the last entry left no room for an ordinary one.
 	ordinarySkipped bool
 	taken           [][]*Pending // the batches of each entry in flight
-	linger          lingerState
-	holds           int // number of Hold calls without a Release
+	holds           int          // number of Hold calls without a Release
 	batcher         yield.Batcher
 	stopped         error // what Put returns after Stop; nil before
 }
@@ -57,10 +56,7 @@ func (q *Queue) Put(p *Pending) error {
 		return ErrQueueFull
 	}
 	l.push(p)
-	q.addLingering(p)
-	if q.ready() {
-		q.arrived.Signal()
-	}
+	q.arrived.Signal()
 	return nil
 }
 
@@ -122,7 +118,7 @@ func (q *Queue) fillEntry() []*Pending {
 	fill := func(taken []*Pending, l *list, limit size) []*Pending {
 		for p := q.first(l); p != nil && (used == size{} || used.plus(sizeOf(p)).within(limit)); p = q.first(l) {
 			used = used.plus(sizeOf(p))
-			taken = append(taken, q.pop(l))
+			taken = append(taken, l.pop())
 		}
 		return taken
 	}
@@ -130,7 +126,7 @@ func (q *Queue) fillEntry() []*Pending {
 	var urgent []*Pending
 	ordinary := make([]*Pending, 0, min(len(q.ordinary.batches), whole.ops))
 	if q.ordinarySkipped && q.first(&q.ordinary) != nil {
-		ordinary = append(ordinary, q.pop(&q.ordinary))
+		ordinary = append(ordinary, q.ordinary.pop())
 		used = sizeOf(ordinary[0])
 	}
 	urgent = fill(urgent, &q.urgent, size{whole.ops / 2, whole.bytes / 2})
@@ -150,16 +146,9 @@ func (q *Queue) first(l *list) *Pending {
 		if p := l.batches[0]; p.state.Load() != stateWithdrawn {
 			return p
 		}
-		q.pop(l).finishWithdrawn()
+		l.pop().finishWithdrawn()
 	}
 	return nil
-}
-
-// pop removes the first batch of a list. The caller holds q.mu.
-func (q *Queue) pop(l *list) *Pending {
-	p := l.pop()
-	q.removeLingering(p)
-	return p
 }
 
 // Forget is called with the result of Take when its entry is no longer in flight.
@@ -183,9 +172,9 @@ func (q *Queue) Unfinished(selected func(op.Op) bool) (found []*Pending) {
 	return found
 }
 
-// await waits until a batch is ready. The caller holds q.mu, which is released during the wait.
+// await waits until a batch can be taken. The caller holds q.mu, which is released during the wait.
 func (q *Queue) await() {
-	for (!q.ready() || q.holds > 0) && q.stopped == nil {
+	for (len(q.urgent.batches)+len(q.ordinary.batches) == 0 || q.holds > 0) && q.stopped == nil {
 		q.arrived.Wait()
 	}
 }
