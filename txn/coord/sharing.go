@@ -50,9 +50,23 @@ type member struct {
 // memberReply is the outcome of a member. Nodes exchange it in the order of its fields.
 type memberReply struct {
 	replies []byte // length-prefixed, of the first steps; the others have not run
-	again   bool   // the commit had no room for the member
-	met     bool   // its message has met another on a key
+	state   memberState
+	met     bool // its message has met another on a key
 }
+
+// memberState says whether a commit has tried the steps of a member.
+type memberState byte
+
+const (
+	memberTried memberState = 0
+	memberAgain memberState = 1 // the commit had no room for it
+	// memberLocked means that its first step has met a pessimistic lock, which needs cluster version 7. The claims of
+	// that step take the place of the replies.
+	memberLocked memberState = 2
+)
+
+// ran reports whether a step of the member is part of the commit.
+func (r *memberReply) ran() bool { return r.state == memberTried && len(r.replies) > 0 }
 
 // message is the members that a node sends together. Nodes exchange it in the order of its fields.
 type message struct {
@@ -109,7 +123,11 @@ func (x *execution) share(ctx context.Context) (err error) {
 	if errors.Is(err, router.ErrUncertain) {
 		return err
 	}
-	if err != nil || len(m.reply.replies) == 0 {
+	if err == nil && m.reply.state == memberLocked {
+		x.claims, _ = codec.Decode[[]op.Name](m.reply.replies) // Without names, the job retries as after any conflict.
+		return commit.Conflict(commit.Locked, x.claims...)
+	}
+	if err != nil || !m.reply.ran() {
 		// An attempt without latches would conflict with the shared commits. One that held latches while it waited for
 		// a partition would stall them.
 		x.latched = true
@@ -170,9 +188,9 @@ func (s *sharing) send(batch []*contention.Item[*member]) {
 	}
 	for _, it := range batch {
 		switch reply := &it.Value.reply; {
-		case errors.Is(err, router.ErrUncertain) && local && len(reply.replies) == 0: // It was no part of the commit.
+		case errors.Is(err, router.ErrUncertain) && local && !reply.ran(): // It was no part of the commit.
 			it.Finish(errDeclined)
-		case err != nil || !reply.again || it == batch[0]:
+		case err != nil || reply.state != memberAgain || it == batch[0]:
 			it.Finish(err)
 		}
 	}
@@ -326,11 +344,13 @@ func (s *sharing) runMessage(ctx context.Context, t *tx, m *message, met bool) e
 	}
 	room := messageRepliesBytesMax
 	for i, b := range m.members {
-		b.reply = memberReply{met: met, again: i > 0 && (s.c.hint(t.steps.crowded(&t.set)) || room < messageRepliesBytesMax/2)}
-		if !b.reply.again {
-			b.reply.replies, _ = t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
-			room -= len(b.reply.replies)
+		b.reply = memberReply{met: met}
+		if i > 0 && (s.c.hint(t.steps.crowded(&t.set)) || room < messageRepliesBytesMax/2) {
+			b.reply.state = memberAgain
+			continue
 		}
+		s.runMember(ctx, t, b, room)
+		room -= len(b.reply.replies)
 	}
 	if !shipped {
 		return nil
@@ -338,4 +358,15 @@ func (s *sharing) runMessage(ctx context.Context, t *tx, m *message, met bool) e
 	err := t.writeReceipt(ctx, m.receipt, m.encodeReplies())
 	t.steps.seal(&t.set)
 	return err
+}
+
+// runMember runs the steps of a member, and completes its reply within room bytes.
+func (s *sharing) runMember(ctx context.Context, t *tx, b *member, room int) {
+	replies, err := t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
+	b.reply.replies = replies
+	if claims := lockedNames(err); len(replies) == 0 && len(claims) > 0 {
+		if encoded := codec.Append(nil, &claims); len(encoded) <= room {
+			b.reply.state, b.reply.replies = memberLocked, encoded
+		}
+	}
 }

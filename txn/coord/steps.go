@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -102,11 +103,11 @@ func (t *tx) runSteps(ctx context.Context, steps []Step, room int, anyFirst bool
 		t.steps.requests = 0
 		reply, failure := steps[i].Run(t)
 		if failure == nil {
-			t.err = t.flush(ctx)
+			t.err = cmp.Or(t.flush(ctx), t.checkStepLocks())
 		}
 		fits := len(replies)+len(reply)+binary.MaxVarintLen32 <= room || anyFirst && i == 0
 		t.steps.metEvent = failure == nil && t.stepHasExcludedEvent()
-		if t.err == nil && (reply == nil || !fits || t.steps.metEvent || t.stepWritesLocked() || !t.steps.admits(&t.set)) {
+		if t.err == nil && (reply == nil || !fits || t.steps.metEvent || !t.steps.admits(&t.set)) {
 			t.err = errRunsAlone
 		}
 		if t.err != nil {

@@ -33,7 +33,7 @@ func (x *execution) passLocks(ctx context.Context, locked []op.Name) error {
 		x.declined |= pathDirect
 		return ErrConflict
 	}
-	if x.job.ofMembers { // The members that write these names run alone.
+	if x.job.ofMembers { // The members that write these names wait on their own nodes, and then share a later commit.
 		return nil
 	}
 	if x.turn == nil {
@@ -45,9 +45,18 @@ func (x *execution) passLocks(ctx context.Context, locked []op.Name) error {
 	return err
 }
 
-// stepWritesLocked reports whether the running step has written a name in tx.locked.
-func (t *tx) stepWritesLocked() bool {
-	return len(t.locked) > 0 && slices.ContainsFunc(t.set.undoLog, func(e undoEntry) bool { return t.locked[keyOf(e.n.id)] })
+// checkStepLocks fails the running step if it has written a name in tx.locked. The error lists all claims of the step.
+func (t *tx) checkStepLocks() error {
+	if len(t.locked) == 0 || !slices.ContainsFunc(t.set.undoLog, func(e undoEntry) bool { return t.locked[keyOf(e.n.id)] }) {
+		return nil
+	}
+	var claims []op.Name
+	for _, e := range t.set.undoLog {
+		if e.n.id.Space.HoldsUpWriters() {
+			claims = append(claims, e.n.id)
+		}
+	}
+	return commit.Conflict(commit.Locked, claims...)
 }
 
 // commitInTurn commits an interactive transaction. Its record admits only one attempt, so an optimistic one takes its

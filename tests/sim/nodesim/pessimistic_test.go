@@ -316,3 +316,20 @@ func TestBlockedPopsKeepTheirOrderBehindALock(t *testing.T) {
 		running.Wait()
 	})
 }
+
+// Writers that have waited for a lock share commits again. One at a time, they would take many seconds.
+func TestManyWritersBehindAHungTransaction(t *testing.T) {
+	onHealthyClusters(t, time.Second, func(t *testing.T, w *world) {
+		w.session(0).do(lockAll)
+		var running sync.WaitGroup
+		began := time.Now()
+		for i := range 300 {
+			s := w.session(i)
+			running.Go(func() { s.do("MULTI | INCR a | INCR b | EXEC") })
+		}
+		running.Wait()
+		if took := time.Since(began); took > 2500*time.Millisecond {
+			t.Errorf("the writes took %v", took)
+		}
+	})
+}
