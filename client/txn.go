@@ -176,17 +176,13 @@ func (tx *Tx) Set(ctx context.Context, key, value string, options ...WriteOption
 }
 
 // Delete deletes a key. It returns false if the key does not exist or a condition failed. Without ContinueOnError,
-// a condition that keeps the key is also ErrCondition.
+// both are also ErrCondition if there is a condition, because the server's reply does not tell them apart.
 func (tx *Tx) Delete(ctx context.Context, key string, conditions ...WriteOption) (deleted bool, err error) {
 	deleted, err = tx.keyspace.Delete(ctx, key, conditions...)
 	if deleted || err != nil || len(conditions) == 0 || tx.o.ContinueOnError {
 		return deleted, err
 	}
-	exists, err := tx.Do(ctx, "EXISTS", key)
-	if exists.Int == 1 {
-		err = tx.reject(ErrCondition)
-	}
-	return false, err
+	return false, tx.reject(ErrCondition)
 }
 
 // Do runs a command in the transaction. If it fails because of a conflict or a server failure, all

@@ -31,17 +31,18 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 		run   func(tx *Tx)
 		fails bool
 	}{
-		"error reply":   {func(tx *Tx) { tx.Do(ctx, "INCR", "k") }, true},
-		"stateful":      {func(tx *Tx) { tx.Do(ctx, "SELECT", "1") }, true},
-		"fenced set":    {func(tx *Tx) { tx.Set(ctx, "k", "v", fence) }, true},
-		"fenced delete": {func(tx *Tx) { tx.Delete(ctx, "k", fence) }, true},
-		"absent delete": {func(tx *Tx) { tx.Delete(ctx, "absent", fence) }, false},
-		"absent get":    {func(tx *Tx) { tx.Get(ctx, "absent") }, false},
+		"error reply":          {func(tx *Tx) { tx.Do(ctx, "INCR", "k") }, true},
+		"stateful":             {func(tx *Tx) { tx.Do(ctx, "SELECT", "1") }, true},
+		"fenced set":           {func(tx *Tx) { tx.Set(ctx, "k", "v", fence) }, true},
+		"fenced delete":        {func(tx *Tx) { tx.Delete(ctx, "k", fence) }, true},
+		"absent delete":        {func(tx *Tx) { tx.Delete(ctx, "absent") }, false},
+		"fenced absent delete": {func(tx *Tx) { tx.Delete(ctx, "absent", fence) }, true},
+		"absent get":           {func(tx *Tx) { tx.Get(ctx, "absent") }, false},
 	} {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
 			f.script(map[string][]string{
 				"BEGIN": {":4\r\n"}, "COMMIT": {":9\r\n"}, "ROLLBACK": {"+OK\r\n"}, "INCR": {"-WRONGTYPE\r\n"}, "KGET": {"$-1\r\n"},
-				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"}, "EXISTS k": {":1\r\n"}, "EXISTS absent": {":0\r\n"},
+				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"},
 			})
 			fn := func(tx *Tx) error {
 				c.run(tx)

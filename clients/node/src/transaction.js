@@ -75,7 +75,7 @@ export class Transaction {
   }
 
   /**
-   * Deletes a key, or throws ConditionError. Returns false if the key does not exist.
+   * Deletes a key, and returns whether it existed. With a condition, an absent key is a ConditionError too.
    * @param {string} key
    * @param {Conditions} [options]
    * @returns {Promise<boolean>}
@@ -84,8 +84,8 @@ export class Transaction {
     return this.#attempt.enqueue(async () => {
       if (await this.#keys.delete(key, options)) return true;
       const conditional = options.ifRevision !== undefined || options.ifHeld !== undefined;
-      if (!conditional || !(await this.#attempt.send(["EXISTS", key]))) return false;
-      throw new ConditionError(`a condition for deleting key ${JSON.stringify(key)} failed; nothing was changed`);
+      if (!conditional) return false;
+      throw new ConditionError(`key ${JSON.stringify(key)} is absent or a condition for deleting it failed; nothing was changed`);
     });
   }
 

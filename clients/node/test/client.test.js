@@ -239,12 +239,13 @@ test("a fenced transaction ends with its hold", async () => {
   for (const write of [(tx, ifHeld) => tx.set(name, 5, { ifHeld }), (tx, ifHeld) => tx.delete(name, { ifHeld })]) {
     const hold = await client.mutex(name, LONG).acquire();
     const work = async (tx) => {
-      assert.equal(await tx.delete(`${name}/absent`, { ifHeld: hold }), false);
+      assert.equal(await tx.delete(`${name}/absent`), false);
       await tx.call("INCR", name);
       await write(tx, hold);
       await operator.call("LOCKBREAK", name);
     };
     await assert.rejects(client.transaction(work), ConditionError);
+    await assert.rejects(client.transaction((tx) => tx.delete(`${name}/absent`, { ifHeld: hold })), ConditionError);
     assert.equal((await client.get(name)).value, "1");
   }
 });

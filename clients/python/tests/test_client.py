@@ -46,7 +46,7 @@ class Threads(unittest.TestCase):
 
     def test_transaction_ends_with_its_hold(self) -> None:
         def work(tx: kahuna.Transaction) -> None:
-            self.assertFalse(tx.delete(self.name + "absent", if_held=hold.fence))
+            self.assertFalse(tx.delete(self.name + "absent"))
             tx.call("INCR", self.name)
             write(tx)
             operator("LOCKBREAK", self.name)
@@ -60,6 +60,8 @@ class Threads(unittest.TestCase):
             write, hold = fenced.pop(), self.lock.acquire()
             self.assertRaises(kahuna.ConditionError, self.client.transaction, work)
             self.assertEqual(self.client.get(self.name).text, "1")
+        with self.assertRaises(kahuna.ConditionError):
+            self.client.transaction(lambda tx: tx.delete(self.name + "absent", if_held=hold.fence))
 
     def test_transaction_commits_only_finished_work(self) -> None:
         def interrupted(tx: kahuna.Transaction) -> None:

@@ -247,7 +247,7 @@ class Transaction:
         return run_blocking(write)
 
     def delete(self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None) -> bool:
-        """Delete a key, or raise ConditionError. Return False if the key does not exist."""
+        """Delete a key, and return whether it existed. With a condition, an absent key is a ConditionError too."""
         return run_blocking(self._core.delete(key, if_revision=if_revision, if_held=if_held))
 
     def call(self, command: str, *args: Arg) -> Any:

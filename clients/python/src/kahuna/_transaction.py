@@ -67,7 +67,7 @@ class Transaction:
     def delete(
         self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None
     ) -> Coroutine[Any, Any, bool]:
-        """Delete a key, or raise ConditionError. Return False if the key does not exist."""
+        """Delete a key, and return whether it existed. With a condition, an absent key is a ConditionError too."""
         return self._enqueue(lambda: self._delete(key, if_revision, if_held))
 
     def call(self, command: str, *args: Arg) -> Coroutine[Any, Any, Any]:
@@ -77,8 +77,8 @@ class Transaction:
     async def _delete(self, key: str, if_revision: int | None, if_held: Fence | None) -> bool:
         if await self._keys.delete(key, if_revision=if_revision, if_held=if_held):
             return True
-        if (if_revision is not None or if_held is not None) and await self._send("EXISTS", key):
-            raise ConditionError(f"a condition for deleting key {key!r} failed; nothing was changed")
+        if if_revision is not None or if_held is not None:
+            raise ConditionError(f"key {key!r} is absent or a condition for deleting it failed; nothing was changed")
         return False
 
     async def _send(self, command: Arg, *args: Arg) -> Any:
