@@ -56,7 +56,7 @@ const (
 	TurnAwait TurnAction = 0
 	// TurnPreempt is TurnAwait, but first takes the locks away from the holders that are not younger than After.
 	TurnPreempt TurnAction = 1
-	// TurnEnd only sets the time that the reservation has left.
+	// TurnEnd ends the reservation after TTLMilli, or at the next write of one of its names.
 	TurnEnd TurnAction = 2
 )
 

@@ -89,7 +89,7 @@ func members(want string, all ...string) func(*scriptedRouter) error {
 		var got []string
 		for _, b := range m.members {
 			switch {
-			case b.reply.again:
+			case b.reply.state == memberAgain:
 				got = append(got, "again")
 			case len(b.reply.replies) == 0:
 				got = append(got, "alone")

@@ -38,6 +38,9 @@ func (x *execution) passLocks(ctx context.Context, locked []op.Name) error {
 	}
 	if x.turn == nil {
 		x.turn = x.c.router.NewTurn()
+		if x.job.BeforeWait != nil {
+			x.job.BeforeWait()
+		}
 	}
 	asked := time.Now()
 	err := x.turn.Await(ctx, x.claims)

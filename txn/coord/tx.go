@@ -75,7 +75,7 @@ func (t *tx) clock() op.Timestamp {
 func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	if t.err == nil && len(ops) > 1 {
-		t.err = t.touchAll(ctx, targets(ops))
+		t.err = t.touchAll(ctx, t.targets(ops))
 	}
 	t.resultBytesMax = t.resultLimit(ops)
 	resultBytes := 0
@@ -293,10 +293,10 @@ func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
 	return t.set.find(id), nil
 }
 
-// targets returns the names that the operations target, where these are known in advance.
-func targets(ops []op.Op) (ids []op.Name) {
+// targets returns the names that the operations will add to the working set, where these are known in advance.
+func (t *tx) targets(ops []op.Op) (ids []op.Name) {
 	for _, o := range ops {
-		if id := o.Target(); len(id.Key) > 0 {
+		if id := o.Target(); len(id.Key) > 0 && !(t.defersHolds && o.Kind() == op.KindLockHeld) {
 			ids = append(ids, id)
 		}
 	}

@@ -39,6 +39,7 @@ type Router interface {
 
 // Coordinator runs transactions. *coord.Coordinator implements it.
 type Coordinator interface {
+	Run(ctx context.Context, j *coord.Job) (coord.Outcome, error)
 	Atomic(ctx context.Context, ops []op.Op, watches []op.ReadVersion) (results []op.Result, done bool, err error)
 	AtomicDisjoint(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error)
 	Snapshot(ctx context.Context, at op.Timestamp) (coord.Doer, op.Timestamp, error)
@@ -171,8 +172,17 @@ const conflictAttempts = 3
 // The first precondition is evaluated at the commit point and needs no intent, so any number of writes can
 // share it. If the other operations are in another partition, they need intents. This node then runs
 // one such write per name at a time, because they would only abort each other. Leaving that to the
-// leaders' latches takes a quarter more CPU time, and would also latch the shared precondition.
+// leaders' latches takes a quarter more CPU time, and would also latch the shared precondition. A write
+// that meets a pessimistic lock gives up its names, so that all such writes wait at the same time.
 func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
+	var unlocks []func()
+	unlockAll := func() {
+		for _, unlock := range unlocks {
+			unlock()
+		}
+		unlocks = nil
+	}
+	defer unlockAll()
 	primary := s.router.Partition(ops[0].Target())
 	for _, o := range ops[1:] {
 		if n := o.Target(); s.router.Partition(n) != primary {
@@ -180,13 +190,13 @@ func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, 
 			if err != nil {
 				return nil, false, err
 			}
-			defer unlock()
+			unlocks = append(unlocks, unlock)
 		}
 	}
 	for attempt := 1; ; attempt++ {
-		results, done, err = s.coord.Atomic(ctx, ops, nil)
+		out, err := s.coord.Run(ctx, &coord.Job{Ops: ops, BeforeWait: unlockAll})
 		if !errors.Is(err, coord.ErrConflict) || attempt == conflictAttempts {
-			return results, done, err
+			return out.Results, out.Done, err
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (b *batch) expand(results []op.Result) []op.Result {
 func (t *task) adjustBatchLimit(results []op.Result) {
 	for k := range results {
 		if results[k].Status == op.Again {
-			if k > 0 {
+			if k > 0 && !results[k].Contention().Locked {
 				t.batchLimit = 2 * k
 			}
 			return

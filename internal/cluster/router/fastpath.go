@@ -55,7 +55,7 @@ func (q *request) tryFastPath(ctx context.Context, until time.Time, ops []op.Op,
 	case err != nil:
 		return false
 	case mustResend(results[0].Status):
-		out.Status = results[0].Status
+		out.Status, q.locked = results[0].Status, results[0].Contention().Locked
 		return false
 	}
 	*out = op.Outcome{Result: results[0]}

@@ -57,6 +57,9 @@ func (r *Router) WriteUrgent(ctx context.Context, id uint32, o op.Op) (op.Result
 
 // readAtLeader sends reads that share no message with those of other clients.
 func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result, error) {
+	if req.ops[0].Kind() == op.KindWriterTurn { // Waiting writers must not use up the limit on short calls.
+		return callLeader(ctx, r, req.partition, turnMethod, req, len(req.ops))
+	}
 	client := cpugate.ClientOf(ctx)
 	if err := client.Check(); err != nil {
 		return nil, err

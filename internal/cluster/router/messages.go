@@ -23,6 +23,8 @@ var (
 	// op.PessimisticLock or op.WriterTurn is a hint that can delay or abort other transactions; the log validates every commit.
 	readMethod = rpc.NewMethod[readRequest, rpc.Raw](rpc.Read)
 	// Late copy: see readMethod.
+	turnMethod = rpc.NewMethod[readRequest, rpc.Raw](rpc.WaitTurn)
+	// Late copy: see readMethod.
 	readSnapshotsMethod = rpc.NewMethod[readSnapshotsRequest, rpc.Raw](rpc.ReadSnapshots)
 
 	// Late copy: it carries no timestamp. The leader closes a fresh one, as for any read.

@@ -43,6 +43,8 @@ type request struct {
 	confirmer partition.Confirmer // For the reads at local leaders.
 	// refusals holds, by index, the error of each LockAcquire that runs as a LockRenew. See fulldisk.go.
 	refusals map[int]error
+	// locked is set if a pessimistic lock has refused a write in the fast path, or in the last round of a task.
+	locked bool
 }
 
 // run runs operations and returns their outcomes.

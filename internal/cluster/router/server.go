@@ -15,6 +15,7 @@ type server struct{ *Router }
 func (s server) register() {
 	writeMethod.Handle(s.endpoint, s.write)
 	readMethod.Handle(s.endpoint, s.read)
+	turnMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
 	closeMethod.Handle(s.endpoint, s.closeTimestamp)
 }

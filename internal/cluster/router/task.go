@@ -22,8 +22,7 @@ type task struct {
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
 	freed     bool  // Whether the last round resolved an intent, or passed a barrier or a pessimistic lock.
-	locked    bool  // Whether a pessimistic lock has refused a write in the last round.
-	turn      *Turn // Nil until that happens.
+	turn      *Turn // Nil until a write has met a pessimistic lock.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	failed    bool  // Whether a whole batch has failed.
@@ -42,15 +41,18 @@ type task struct {
 func (t *task) run() {
 	var backoff Backoff
 	defer t.endTurn()
+	t.awaitTurn()
+	if t.cause != nil {
+		t.giveUp()
+		return
+	}
 	for {
 		before := len(t.remaining)
 		t.round()
 		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || passFull(t.ctx, t.size) {
 			return
 		}
-		if t.locked {
-			t.awaitTurn()
-		}
+		t.awaitTurn()
 		if (len(t.remaining) < before || t.freed) && t.cause == nil {
 			backoff = Backoff{}
 			continue

@@ -88,13 +88,18 @@ func (u *Turn) divide(names []op.Name) {
 // ask sends one request for each reservation, and returns the youngest transaction that still has a lock, or 0.
 func (u *Turn) ask(ctx context.Context, after op.TxnID, left time.Duration) (holder op.TxnID, err error) {
 	r := u.r
+	// A pipeline does not wait for the same transaction again in each partition.
+	preempts := after != 0 && (left <= 0 || uint64(after) == r.preempted.Load())
+	if preempts {
+		r.preempted.Store(uint64(after))
+	}
 	out := make([]op.Outcome, len(u.reserved))
 	var asking sync.WaitGroup
 	for i, o := range u.reserved {
 		o.After = after
-		o.WaitMilli = min(left, turnPoll, r.GateWait()).Milliseconds() + 1
+		o.WaitMilli = min(max(left, 0), turnPoll, r.GateWait()).Milliseconds() + 1
 		o.TTLMilli = (turnTTL + time.Since(u.began) - u.waited + r.pace.Contention()).Milliseconds()
-		if left <= 0 {
+		if preempts {
 			o.Act = op.TurnPreempt
 		}
 		asking.Go(func() { out[i] = r.Do(ctx, []op.Op{&o})[0] })
@@ -115,8 +120,8 @@ func (u *Turn) End() {
 }
 
 // EndForRetry is End for a writer whose condition has failed, probably because of the transaction that it has waited
-// for. The reservations last until the client has had time to read and write again. It would otherwise never succeed
-// on a busy key. work is the time that the client has spent on its attempt, or 0 if that is unknown.
+// for. The reservations last until the next write, or until the client has had time to read and write again. It would
+// otherwise never succeed on a busy key. work is the time that the client has spent on its attempt, or 0 if that is unknown.
 func (u *Turn) EndForRetry(work time.Duration) {
 	if u == nil || u.waited == 0 {
 		u.End()
@@ -135,8 +140,12 @@ func (u *Turn) endAfter(d time.Duration) {
 	u.reserved = nil
 }
 
-// awaitTurn waits until the remaining operations can pass the pessimistic locks. The request timeout does not cover that time.
+// awaitTurn waits until the remaining operations can pass the pessimistic locks, if they have met one. The request
+// timeout does not cover that time.
 func (t *task) awaitTurn() {
+	if !t.locked {
+		return
+	}
 	if t.turn == nil {
 		t.turn = t.r.NewTurn()
 		if pass := pace.ContextOf(t.ctx); pass != nil {
@@ -168,9 +177,9 @@ func comparesAndSets(o op.Op) bool {
 	case *op.Multi:
 		return len(o.Watches) > 0
 	case *op.Set:
-		return o.Cond != 0
+		return o.Cond >= op.IfEqual
 	case *op.Delete:
-		return o.Cond != 0
+		return o.Cond >= op.IfEqual
 	}
 	return false
 }

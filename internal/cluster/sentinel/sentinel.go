@@ -59,11 +59,8 @@ const (
 	fit
 )
 
-// kindFitness returns the fitness of the node.
-const kindFitness rpc.Kind = 0xba
-
 // Late copy: it only reads.
-var fitnessRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](kindFitness)
+var fitnessRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelFitness)
 
 // Deps is what a Service needs from the rest of the node.
 type Deps struct {

@@ -59,6 +59,8 @@ const (
 
 	AwaitSettings Kind = 0xb9 // Wait until the node has applied a change of the cluster's settings (settings).
 
+	SentinelFitness Kind = 0xba // Report how well the node suits as the Sentinel master (sentinel).
+
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
 	ChecksumGet     Kind = 0x7b // Return a replica's checksum (consistency).
 	ChecksumRepair  Kind = 0x7c // Make the leader rebuild the replicas that differ (consistency).
@@ -82,6 +84,7 @@ const (
 	RunAtLeader = Kind(raftgroup.KindWait + 8)  // Run a transaction under a latch at the leader (router).
 	RelayWait   = Kind(raftgroup.KindWait + 9)  // Like Relay, for a call that blocks (rpc).
 	WaitLock    = Kind(raftgroup.KindWait + 10) // Acquire a lock when it is the waiter's turn (wait).
+	WaitTurn    = Kind(raftgroup.KindWait + 11) // Wait for the locks of pessimistic transactions (router).
 )
 
 // IsControl reports whether calls of a kind prove liveness or are needed to replace a leader. The

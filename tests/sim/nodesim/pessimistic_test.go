@@ -56,6 +56,8 @@ func (s session) number(key string) int {
 	return n
 }
 
+func (s session) token() string { return s.do("LOCK {b}fence me 3600000").Text }
+
 // rival is a way to write a name that lockAll has locked. With three partitions, a, b and c are in different ones.
 type rival struct {
 	name string
@@ -81,6 +83,13 @@ var rivals = []rival{
 	unconditional("script in a partition", 1, "EVAL "+incrementBoth+" 2 {a}free a"),
 	unconditional("script", 1, "EVAL "+incrementBoth+" 2 c a"),
 	unconditional("undeclared keys", 1, "EVAL redis.call('INCR','c');redis.call('INCR','a') 0"),
+	unconditional("long pipeline", 1, "INCR {a}free | INCR a"+strings.Repeat(" | INCR {a}free", 60)),
+	unconditional("pipeline of three locks", 1, "INCR a | SEQNEXT invoice | SET {c}note x"),
+	unconditional("stream", 0, "XADD events MAXLEN 5 * n 1"),
+	{"fenced", 0, func(s session) bool { return s.do("KSET {c}note x IFHELD {b}fence %s", s.token()).Text != "" }},
+	{"leased", 0, func(s session) bool {
+		return s.do("KSET {c}note x LEASE %s", s.do("LEASE GRANT 3600000").Text).Text != ""
+	}},
 	{"optimistic", 1, func(s session) bool { return s.do("BEGIN | INCR {c}own | INCR a | COMMIT").Err() == "" }},
 	{"watch in a partition", 1, func(s session) bool { return len(s.do("WATCH a | MULTI | INCR a | EXEC").Parts) > 0 }},
 	{"watch", 1, func(s session) bool { return len(s.do("WATCH a | MULTI | INCR c | INCR a | EXEC").Parts) > 0 }},
@@ -91,7 +100,7 @@ var rivals = []rival{
 }
 
 const (
-	lockAll = "BEGIN PESSIMISTIC | GET a | SEQNEXT invoice | RPUSH outbox x"
+	lockAll = "BEGIN PESSIMISTIC | GET a | SEQNEXT invoice | RPUSH outbox x | XLEN events | GET {c}note"
 	// finishAll locks one more key, which some rivals want together with a.
 	finishAll = "INCR b | INCR a | COMMIT"
 )
@@ -331,5 +340,28 @@ func TestManyWritersBehindAHungTransaction(t *testing.T) {
 		if took := time.Since(began); took > 2500*time.Millisecond {
 			t.Errorf("the writes took %v", took)
 		}
+	})
+}
+
+// A node runs the fenced writes of one key one at a time, but they all pass between two transactions.
+func TestFencedWritersWaitTogether(t *testing.T) {
+	onHealthyClusters(t, time.Second, func(t *testing.T, w *world) {
+		token := w.session(0).token()
+		var running sync.WaitGroup
+		for i := range 10 {
+			s := w.session(i)
+			running.Go(func() { s.do("BEGIN PESSIMISTIC TIMEOUT 60000 | GET a"); time.Sleep(time.Second / 2); s.do("COMMIT") })
+			time.Sleep(20 * time.Millisecond)
+		}
+		for range 10 {
+			s, began := w.session(0), time.Now()
+			running.Go(func() {
+				s.do("KSET a 1 IFHELD {b}fence %s", token)
+				if took := time.Since(began); took > 2500*time.Millisecond {
+					t.Errorf("a write took %v", took)
+				}
+			})
+		}
+		running.Wait()
 	})
 }

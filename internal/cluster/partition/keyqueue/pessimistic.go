@@ -32,6 +32,7 @@ type PessimisticLocks struct {
 	ranges   []rangeLock
 	turns    map[uint64]*turn          // by op.WriterTurn.ID
 	reserved map[string]map[*turn]bool // by lockKey, like names
+	ending   map[uint64]*turn          // those of turns that end at the next write
 	waiting  []*pessimisticWaiter      // sorted by start timestamp
 	freed    bool                      // a lock was released and the waiters have not all been retried
 	purged   time.Duration             // when expired holders were last removed
@@ -107,7 +108,7 @@ func (a *PessimisticLocks) Reset() {
 		x.wakeWriters()
 	}
 	a.waiting, a.ranges = nil, nil
-	a.turns, a.reserved = map[uint64]*turn{}, map[string]map[*turn]bool{}
+	a.turns, a.ending, a.reserved = map[uint64]*turn{}, map[uint64]*turn{}, map[string]map[*turn]bool{}
 	a.txns, a.names = map[op.TxnID]*lockHolder{}, map[string]*nameLock{}
 }
 

@@ -21,6 +21,7 @@ func (t *Latches) enqueue(p *proposal.Pending) error {
 	a := t.deps.Locks
 	a.mu.RLock()
 	defer a.mu.RUnlock()
+	a.noteWrites(p.Ops)
 	isLocked := func(o op.Op) bool { return len(a.lockedNames(o)) > 0 }
 	if len(a.names) == 0 || !t.deps.WritersWait() || !slices.ContainsFunc(p.Ops, isLocked) {
 		return t.deps.Queue.Put(p)

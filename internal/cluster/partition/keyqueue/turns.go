@@ -22,6 +22,7 @@ import (
 
 // turn is the reservation of a writer.
 type turn struct {
+	id     uint64
 	keys   []string // by lockKey
 	after  op.TxnID // as in op.WriterTurn
 	expiry *time.Timer
@@ -64,6 +65,9 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, drop
 		u = a.reserve(o, ttl)
 	}
 	if o.Act == op.TurnEnd {
+		if u != nil && ttl > 0 {
+			a.ending[o.ID] = u
+		}
 		return 0, nil
 	}
 	for _, key := range u.keys {
@@ -86,7 +90,7 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, drop
 }
 
 func (a *PessimisticLocks) reserve(o *op.WriterTurn, ttl time.Duration) *turn {
-	u := &turn{}
+	u := &turn{id: o.ID}
 	for _, n := range o.Names {
 		key := lockKey(n)
 		if a.reserved[key] == nil {
@@ -105,19 +109,19 @@ func (a *PessimisticLocks) reserve(o *op.WriterTurn, ttl time.Duration) *turn {
 			break
 		}
 	}
-	id := o.ID
-	u.expiry = time.AfterFunc(ttl, func() { a.endTurn(id, u) })
-	a.turns[id] = u
+	u.expiry = time.AfterFunc(ttl, func() { a.endTurn(u) })
+	a.turns[u.id] = u
 	return u
 }
 
-func (a *PessimisticLocks) endTurn(id uint64, u *turn) {
+func (a *PessimisticLocks) endTurn(u *turn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.turns[id] != u {
+	if a.turns[u.id] != u {
 		return
 	}
-	delete(a.turns, id)
+	delete(a.turns, u.id)
+	delete(a.ending, u.id)
 	for _, key := range u.keys {
 		delete(a.reserved[key], u)
 		if len(a.reserved[key]) == 0 {
@@ -126,6 +130,19 @@ func (a *PessimisticLocks) endTurn(id uint64, u *turn) {
 	}
 	a.freed = true
 	a.wake()
+}
+
+// noteWrites ends the reservations that have only lasted for one of these writes. The caller holds a.mu for reading.
+func (a *PessimisticLocks) noteWrites(ops []op.Op) {
+	for i := 0; len(a.ending) > 0 && i < len(ops); i++ {
+		for n := range op.Claims(ops[i]) {
+			for u := range a.reserved[lockKey(n)] {
+				if a.ending[u.id] == u {
+					u.expiry.Reset(0)
+				}
+			}
+		}
+	}
 }
 
 // followsWriter reports whether a request for locks must wait for a reservation.

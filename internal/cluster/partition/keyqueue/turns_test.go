@@ -150,3 +150,17 @@ func TestPreemptionAndExpiryOfATurn(t *testing.T) {
 		}
 	})
 }
+
+func TestReservationForARetryEndsWithTheNextWrite(t *testing.T) {
+	withTable(t, func(t *testing.T, l *table) {
+		l.turn(op.TurnAwait, 1, 0, k)
+		l.deps.Locks.updateTurn(&op.WriterTurn{Act: op.TurnEnd, ID: 1, TTLMilli: 1000})
+		for _, key := range []string{j, k} {
+			l.admit(set(key))
+			time.Sleep(time.Millisecond)
+			if reserved := l.deps.Locks.Reserved(name(k)); reserved != (key == j) {
+				t.Errorf("reserved after a write of %s: %t", key, reserved)
+			}
+		}
+	})
+}
