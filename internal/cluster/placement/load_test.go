@@ -35,7 +35,7 @@ func (c *cluster) calm() int {
 			return ticks
 		}
 		if ticks > 2000 {
-			c.t.Fatalf("no end: %v, now %v, %d ranges", c.made, Plan(c.s, c.reports(), c.now, c.limits), len(c.s.Ranges))
+			c.t.Fatalf("no end: %v, in flight %+v, now %v, %d ranges", c.made, c.s.Changes, Plan(c.s, c.reports(), c.now, c.limits), len(c.s.Ranges))
 		}
 	}
 }
@@ -206,6 +206,25 @@ func TestStuckMoveIsUndone(t *testing.T) {
 	c.now = c.now.Add(c.limits.AvoidFor.Milliseconds())
 	c.calm()
 	c.checkEnd()
+}
+
+// The replacement of a dead node dies too, or never catches up. Its copy leaves no room for a second one.
+func TestLargeRepairIsRedirected(t *testing.T) {
+	for _, dies := range []bool{true, false} {
+		c := loaded(t, 3, 1, even(0, 400<<20))
+		c.down[c.follower(1)] = time.Hour
+		first := c.join("")
+		c.sick[first] = true
+		c.run(time.Minute)
+		second := c.join("")
+		if dies {
+			c.down[first] = 0
+		}
+		c.run(15 * time.Minute)
+		if m := c.groups[1].at(second); m == nil || !m.Voter {
+			t.Errorf("the first replacement dies: %v; the members are %+v", dies, c.groups[1].conf)
+		}
+	}
 }
 
 // Large copies run one after another; small ones run concurrently.

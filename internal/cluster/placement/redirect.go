@@ -53,6 +53,19 @@ func (p *planner) awaited(g *group) int {
 	return p.first(g.wanted, dead)
 }
 
+// futileBytes returns the size of the copies that redirect gives up. They must not count as in progress, because a
+// large one would prevent its own replacement and all other repairs.
+func (p *planner) futileBytes() (sum int64) {
+	for i := range p.ranges() {
+		if g := &p.groups[i]; g.inFlight() {
+			if n := p.awaited(g); n >= 0 && !g.votes(n) {
+				sum += g.bytes()
+			}
+		}
+	}
+	return sum
+}
+
 // outgoing returns a live voter that is not a target and matches ok, or -1.
 func (p *planner) outgoing(g *group, ok func(*node) bool) int {
 	for i := range g.conf {

@@ -20,6 +20,7 @@ const (
 // first.
 func (p *planner) repair() {
 	p.pool = newPool(p.view)
+	p.pool.copying -= p.futileBytes()
 	p.budget = p.limits.ChangesAtOnce
 	var queues [healthy][]*group
 	ranges := p.ranges()
