@@ -25,7 +25,7 @@ var (
 	growthFlag        = flag.Duration("growth", 0, "how long the cluster of TestGrowth may take to spread its load; 0 skips the test")
 	growthLeadersFlag = flag.Int("growth-leaders", 7, "how many nodes must lead a partition in TestGrowth")
 	growthMergedFlag  = flag.Int("growth-merged", 1, "to how many partitions the cluster of TestGrowth must merge")
-	growthMergeFlag   = flag.Duration("growth-merge-after", 0, "merge-after-ms in TestGrowth (default: that of the server, with which the merges take hours)")
+	growthMergeFlag   = flag.Duration("growth-merge-after", 20*time.Second, "merge-after-ms in TestGrowth")
 )
 
 const (
@@ -33,21 +33,23 @@ const (
 	growthClients = 450
 	// growthPause is the longest pause of a checker's client. It keeps their own load far from saturating a node.
 	growthPause = 2 * time.Second
+	// growthSplitBytes is far above the size of the load's history, which would otherwise prevent the last merges.
+	growthSplitBytes = int64(64 << 30)
+	// growthRest is how long the load continues after the last split. It leaves time for a split too many.
+	growthRest = 90 * time.Second
 )
 
-// TestGrowth adds six nodes to a saturated cluster of three that has default settings and one core for each node. The
+// TestGrowth adds six nodes to a saturated cluster of three that has one core for each node. The
 // cluster must spread the load by itself, and merge again after the load has gone. The basic workloads run all
-// the time. No write of the load may fail, and no partitions may merge while it lasts.
+// the time. No write of the load may fail, no partitions may merge while it lasts, and there may never be more
+// partitions than nodes.
 func TestGrowth(t *testing.T) {
 	if *growthFlag == 0 {
 		t.Skip("long test; run it with -growth 15m")
 	}
 	t.Setenv("GOMAXPROCS", "1")
-	o, mergeAfter := framework.ClusterConfig{Nodes: 3, Spare: growthNodes - 3}, 15*time.Minute
-	if *growthMergeFlag > 0 {
-		mergeAfter = *growthMergeFlag
-		o.Args = []string{"--merge-after-ms", fmt.Sprint(mergeAfter.Milliseconds())}
-	}
+	o := framework.ClusterConfig{Nodes: 3, Spare: growthNodes - 3,
+		Args: []string{"--merge-after-ms", fmt.Sprint(growthMergeFlag.Milliseconds()), "--split-bytes", fmt.Sprint(growthSplitBytes)}}
 	rng, seed := newRand(t)
 	n := &nemesis.Nemesis{Cluster: launchWith(t, o), Rng: rng, Replication: 3}
 	g := &growth{Cluster: n.Cluster, test: t, began: time.Now(), load: startRoutedWrites(n.Cluster)}
@@ -68,7 +70,7 @@ func TestGrowth(t *testing.T) {
 			return nil, false, err
 		}
 		// Each of up to eight merges may have to wait for the previous one and for its cooldown.
-		return nil, false, g.merge(growthNodes * (mergeAfter + 2*time.Minute))
+		return nil, false, g.merge(growthNodes * (*growthMergeFlag + 2*time.Minute))
 	}})
 }
 
@@ -98,22 +100,31 @@ func (g *growth) layout() (partitions, leaders int, err error) {
 	return partitions, leaders, nil
 }
 
-// spread waits until enough nodes lead, and then stops the load.
+// spread waits until enough nodes lead and the splits have ended, and then stops the load.
 func (g *growth) spread() error {
-	most, merged := 0, false
+	most, merged, split := 0, false, time.Now()
 	err := g.Await(*growthFlag-time.Since(g.began), func() error {
 		partitions, leaders, err := g.layout()
 		if err != nil {
 			return err
 		}
-		most, merged = max(most, partitions), merged || partitions < most
+		if partitions > most {
+			most, split = partitions, time.Now()
+		}
+		merged = merged || partitions < most
 		if leaders < *growthLeadersFlag {
 			return fmt.Errorf("%d nodes lead, want %d", leaders, *growthLeadersFlag)
+		}
+		if time.Since(split) < growthRest {
+			return errors.New("the cluster still splits")
 		}
 		return nil
 	})
 	if status, _ := g.Do(0, 10*time.Second, "CLUSTER", "STATUS"); err != nil && status != nil {
 		err = fmt.Errorf("%w; the status is %s", err, status.Text)
+	}
+	if most > growthNodes {
+		err = errors.Join(err, fmt.Errorf("%d nodes had %d partitions", growthNodes, most))
 	}
 	if merged {
 		err = errors.Join(err, errors.New("partitions were merged under load"))

@@ -8,7 +8,8 @@ import (
 // balanceReplicas moves replicas off nodes whose weight exceeds the others' by more than the slack.
 // Every move makes the weights more even, so it terminates.
 func (p *planner) balanceReplicas() {
-	if !p.mayMove() {
+	// A new leader reports no writes at first, so the nodes of its range would look light.
+	if !p.mayMove() || p.mean.writes > 0 && p.total.ops == 0 {
 		return
 	}
 	total := int64(0)

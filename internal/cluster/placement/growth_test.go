@@ -25,9 +25,12 @@ type writers struct {
 	cores uint64
 	// onDisk makes the log the limit. Every replica then costs as much as the leader.
 	onDisk bool
+	// slowdown is the extra cost of a write, as a multiple of its usual cost.
+	slowdown float64
 
 	history  map[string][]uint64 // The utilization of each node in each tick.
 	limitOps map[string]uint64
+	memory   LimitMemory
 	capacity float64 // The highest rate that the current layout allows, in the unit of demand.
 }
 
@@ -51,13 +54,21 @@ func (w *writers) report(c *cluster, reports Reports) {
 	if len(c.s.Ranges) > 1 && !w.onDisk {
 		costs[c.groups[fsm.Meta].leader] += metaCost
 	}
+	for id := range costs {
+		costs[id] *= 1 + w.slowdown
+	}
 	w.capacity = 1 / slices.Max(slices.Collect(maps.Values(costs)))
 	rate := min(w.demand, w.capacity)
+	workloads := map[string]*Workload{}
 	for id, n := range reports {
 		n.Workload = &Workload{}
+		workloads[id] = n.Workload
 		for j := range n.Replicas {
 			if r := &n.Replicas[j]; r.Leads && c.s.FindRange(r.Range) != nil {
 				r.Measured, r.OpsPerSec = c.groups[r.Range].measured, c.world.noisy(uint64(shares[r.Range]*rate*nodeOps), r.Range, c.now)
+				if r.Measured <= tick { // A new leader reports no load at first, and then too little.
+					r.OpsPerSec = r.OpsPerSec * uint64(r.Measured/tick) / 2
+				}
 				r.WritesPerSec, n.OpsPerSec = r.OpsPerSec, n.OpsPerSec+r.OpsPerSec
 				window := c.world.window(c.s.FindRange(r.Range))
 				n.Workload.Windows = append(n.Workload.Windows, window)
@@ -69,6 +80,7 @@ func (w *writers) report(c *cluster, reports Reports) {
 		w.measure(c, id, &n, uint64(90*rate*costs[id]))
 		reports[id] = n
 	}
+	w.memory.Filter(workloads, time.Duration(c.now.UnixMilli())*time.Millisecond, c.limits.MergeAfter)
 }
 
 // measure fills the workload of a node that has a utilization.
@@ -119,6 +131,9 @@ var uniform = sync.OnceValue(func() *world {
 func (w *writers) run(c *cluster, d time.Duration) (decisions int) {
 	for range d / tick {
 		c.tick()
+		for range 10 { // Without faults, a split or merge takes less than a tick.
+			c.endChanges()
+		}
 		reports := c.reports()
 		w.report(c, reports)
 		planned := Plan(c.s, reports, c.now, c.limits)
@@ -149,7 +164,7 @@ func TestGrowth(t *testing.T) {
 			c := grown(t, seed, test.nodes, w)
 			w.run(c, test.within)
 			share := w.capacity * (1 + 2*followerCost + metaCost) / float64(test.nodes)
-			if reached = append(reached, share); share < test.want || len(c.s.Ranges) > test.nodes*5/4 {
+			if reached = append(reached, share); share < test.want || len(c.s.Ranges) > test.nodes {
 				t.Errorf("%s: %d ranges have %.2f of the ideal capacity, want %.2f", name, len(c.s.Ranges), share, test.want)
 			}
 			w.run(c, 15*time.Minute)
@@ -176,7 +191,8 @@ func TestGrowthStopsWithTheSaturation(t *testing.T) {
 	}
 }
 
-// Disks that are the limit cause splits only if some node has no replica. The backlog then vanishes, and the split stays.
+// Disks that are the limit cause splits only if some node has no replica. The backlog then vanishes, so the
+// cluster tries merges twice. After that, it rests for a day.
 func TestGrowthOfDisks(t *testing.T) {
 	w := &writers{demand: 1.2, cores: 64, onDisk: true}
 	c := grown(t, 1, 3, w)
@@ -187,13 +203,32 @@ func TestGrowthOfDisks(t *testing.T) {
 	if w.capacity < w.demand {
 		t.Errorf("nine nodes have the capacity %.2f with %d ranges", w.capacity, len(c.s.Ranges))
 	}
-	splits := c.made[whySaturated]
-	if w.run(c, 3*time.Hour); c.made[whySaturated] != splits {
-		t.Errorf("%d splits were followed by more: %v", splits, c.made)
+	trials, rested := 0, time.Duration(0)
+	for range 24 * time.Hour / tick {
+		w.run(c, tick)
+		rested += tick
+		if w.capacity < w.demand {
+			trials += boolToInt(rested > c.limits.MergeAfter)
+			rested = 0
+		}
+	}
+	if trials > 2 || rested < 12*time.Hour {
+		t.Errorf("the capacity fell short %d times, last %v ago: %v", trials, rested, c.made)
 	}
 	w.demand = 0.1
 	w.run(c, 3*time.Hour)
 	c.expectRanges("after the load", 1)
+}
+
+// Slow disks cause a split, which is undone although the load stays.
+func TestSplitEndsWithItsCause(t *testing.T) {
+	w := &writers{demand: 0.2, cores: 64, onDisk: true, slowdown: 5}
+	c := grown(t, 1, 5, w)
+	w.run(c, 2*time.Minute)
+	c.expectRanges("with slow disks", 2)
+	w.slowdown = 0
+	w.run(c, time.Hour)
+	c.expectRanges("after their recovery", 1)
 }
 
 // With as many ranges as nodes, each node ends up leading one, wherever the leaders were at first.

@@ -81,8 +81,11 @@ func Bottlenecks(s *State, r Reports, now op.Timestamp, limits Limits) (all []Bo
 		if !leads || node.workload.Saturated() == "" || node.workload.Pressure.Lasted < limits.SplitAfter {
 			continue
 		}
+		if p.groups[i].load.Measured < limits.SplitAfter && !s.Ranges[i].SplitsAt(p.groups[i].load.HalfLoad) {
+			continue // The leader does not know yet whether the range has a hot key.
+		}
 		b := Bottleneck{Node: node.id, Resource: node.workload.Saturated(), Range: p.groups[i].id}
-		switch e := p.loadExcess(i); {
+		switch e := p.explainLoad(i); {
 		case limits.SplitLoad == 0:
 			b.Why = wholeDisabled
 		case limits.LoadAlone && p.groups[i].load.OpsPerSec < limits.SplitLoad:

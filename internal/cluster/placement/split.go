@@ -72,7 +72,7 @@ func LeftWhole(s *State, r Reports, now op.Timestamp, limits Limits) (all []Whol
 		if !p.groups[i].measured() {
 			continue
 		}
-		size, load := p.sizeExcess(i), p.loadExcess(i)
+		size, load := p.sizeExcess(i), p.explainLoad(i)
 		if size.splits() || load.splits() {
 			continue
 		}
@@ -139,32 +139,79 @@ func (p *planner) loadExcess(i int) excess {
 	return excess{g: g, at: g.load.HalfLoad, pct: g.load.OpsPerSec * 100 / l.SplitLoad, why: whyLoad}
 }
 
+// explainLoad is loadExcess with the reason that is most useful to an operator. If a range is most of its leader's
+// load and has no border, more nodes would not help, so that reason comes first.
+func (p *planner) explainLoad(i int) excess {
+	g, e := &p.groups[i], p.loadExcess(i)
+	refused := !e.splits() && (e.why != "" || e.early)
+	if refused && g.load.Measured >= p.limits.SplitAfter && 2*g.load.OpsPerSec > p.nodes[g.leader].opsPerSec {
+		_, why := p.loadBorder(i, 0.5)
+		e.why = cmp.Or(why, e.why)
+	}
+	return e
+}
+
+// loadBorder returns a border that gives the left side of range i about the part left of its load, or why there is none.
+func (p *planner) loadBorder(i int, left float64) (at op.Position, why string) {
+	half := p.groups[i].load.HalfLoad
+	switch {
+	case !p.s.Ranges[i].SplitsAt(half):
+		return at, wholeHotKey
+	case p.limits.LoadAlone:
+		return half, ""
+	}
+	at, cost := newBorders(p.view).cheapest(i, left)
+	if cost > cheap {
+		return at, wholeCrossed
+	}
+	return at, ""
+}
+
 // splitShares is the load, as view.shares, from which the range of a saturated leader is split. Transfers relieve
 // the leader of smaller ranges, and more ranges than nodes would only make the batches smaller.
 const splitShares = 1.3
 
 // saturationExcess decides whether range i, whose leader is saturated, is split.
 func (p *planner) saturationExcess(i int) excess {
-	g, r := &p.groups[i], &p.s.Ranges[i]
+	g := &p.groups[i]
 	if why := p.cannotRelieve(i); why != "" {
 		return excess{why: why}
 	}
 	shares := p.shares(g)
 	switch {
-	case shares > 0 && shares < splitShares:
+	case shares == 0:
+		return excess{early: true}
+	case shares < splitShares || shares < 2 && !p.hasReceiver(g, shares):
 		return excess{why: wholeManyRanges}
 	case min(g.load.Measured, p.nodes[g.leader].workload.Pressure.Lasted) < p.limits.SplitAfter:
 		return excess{early: true}
-	case !r.SplitsAt(g.load.HalfLoad):
-		return excess{why: wholeHotKey}
-	case shares == 0:
-		return excess{early: true}
 	}
-	at, cost := newBorders(p.view).cheapest(i, leftShare(shares))
-	if cost > cheap {
-		return excess{why: wholeCrossed}
+	at, why := p.loadBorder(i, leftShare(shares))
+	if why != "" {
+		return excess{why: why}
 	}
 	return excess{g: g, at: at, pct: uint64(100 * shares / splitShares), why: whySaturated}
+}
+
+// hasReceiver reports whether a node would be left for a part of g, which has own shares, if the leaders were even.
+// Otherwise a split only makes some node lead two ranges.
+func (p *planner) hasReceiver(g *group, own float64) bool {
+	// A range that is this many times as busy as g is split first, and then needs two nodes.
+	const busier = 1.2
+	// A light range stays within one share together with the excess of g, or with another light range.
+	light := max(2-own, 0.5)
+	free := p.leadersFor(g)
+	for i := range p.ranges() {
+		switch other := &p.groups[i]; {
+		case !other.measured() || other.load.Measured < p.steadyAfter():
+			free-- // A range that has just moved does not count as idle.
+		case p.shares(other) > busier*own:
+			free -= 2
+		case p.shares(other) > light:
+			free--
+		}
+	}
+	return free > 0
 }
 
 // leftShare returns the part of a range's load that its left side should get. Each side gets a whole number of

@@ -22,7 +22,8 @@ type view struct {
 	zones       []zone
 	activeZones ZoneSizes
 	mean        mean
-	total       total
+	total       total // From the ranges that have been measured for freshFor.
+	steady      total // From those that have been measured for steadyAfter.
 }
 
 // node is the planner's view of a node. Its counters include the decisions made so far.

@@ -19,14 +19,14 @@ const (
 	freshFor = 10 * time.Second
 )
 
-// mean holds the averages of the ranges that have a leader. A field is 0 if it is too small to
+// mean holds the averages of the measured ranges. A field is 0 if it is too small to
 // count.
 type mean struct{ bytes, ops, writes uint64 }
 
 func newMean(groups []group) (m mean) {
 	led := uint64(0)
 	for i := range groups {
-		if l := groups[i].load; l != nil {
+		if l := groups[i].load; groups[i].measured() {
 			led++
 			m.bytes, m.ops, m.writes = m.bytes+l.Bytes, m.ops+l.OpsPerSec, m.writes+l.WritesPerSec
 		}
@@ -40,14 +40,14 @@ func newMean(groups []group) (m mean) {
 	return mean{average(m.bytes, meanBytes), average(m.ops, meanOps), average(m.writes, meanOps)}
 }
 
-// total is the load of all ranges. It is extrapolated from those that have been measured for freshFor, and is zero
+// total is the load of all ranges. It is extrapolated from those that have been measured for some time, and is zero
 // if more than an eighth have not.
 type total struct{ ops, writes uint64 }
 
-func newTotal(groups []group) (t total) {
+func newTotal(groups []group, measured time.Duration) (t total) {
 	all, known := uint64(len(groups)), uint64(0)
 	for i := range groups {
-		if l := groups[i].load; l != nil && l.Measured >= freshFor {
+		if l := groups[i].load; l != nil && l.Measured >= measured {
 			known++
 			t.ops, t.writes = t.ops+l.OpsPerSec, t.writes+l.WritesPerSec
 		}
@@ -73,18 +73,24 @@ func (v *view) metaLoad() float64 {
 	return float64(v.total.writes) / float64(max(v.total.ops, v.total.writes)) / metaCostRatio
 }
 
-// shares returns the load of a range as a multiple of what each node of its leader's rank would lead if all were
-// equally busy. A meta leader whose own work is half of that does not count as a node. It returns 0 if the total
-// is unknown.
+// steadyAfter is how long a leader must measure before its rate can justify the split of another range. The first
+// seconds include the pause of the transfer, and would make the other ranges look busier than they are.
+func (v *view) steadyAfter() time.Duration { return max(freshFor, v.limits.SplitAfter/2) }
+
+// leadersFor returns the number of nodes that have the rank of a range's leader. A meta leader whose own work is half
+// of a share does not count.
+func (v *view) leadersFor(g *group) int {
+	nodes := v.ranks[v.nodes[g.leader].rank.Settled()]
+	return nodes - boolToInt(v.metaLoad()*float64(nodes) >= 0.5)
+}
+
+// shares returns the load of a range as a multiple of what each of leadersFor would lead if all were equally busy. It
+// returns 0 if the total is unknown.
 func (v *view) shares(g *group) float64 {
-	if v.total.ops == 0 {
+	if v.steady.ops == 0 {
 		return 0
 	}
-	nodes := float64(v.ranks[v.nodes[g.leader].rank.Settled()])
-	if v.metaLoad()*nodes >= 0.5 {
-		nodes--
-	}
-	return nodes * float64(g.load.OpsPerSec) / float64(v.total.ops)
+	return float64(v.leadersFor(g)) * float64(g.load.OpsPerSec) / float64(v.steady.ops)
 }
 
 // share returns the weight of a value relative to its mean, capped at 1000 units.
@@ -97,7 +103,8 @@ func share(what, mean uint64) int64 {
 
 // weigh computes the weights of groups and nodes.
 func (v *view) weigh() {
-	v.mean, v.total = newMean(v.ranges()), newTotal(v.ranges())
+	v.mean, v.total = newMean(v.ranges()), newTotal(v.ranges(), freshFor)
+	v.steady = newTotal(v.ranges(), v.steadyAfter())
 	led := int64(0)
 	for i := range v.ranges() {
 		g := &v.groups[i]

@@ -195,6 +195,9 @@ func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
 func TestBottlenecks(t *testing.T) {
 	busy := even(busyOps, 0)
 	hotKey := newWorld(1, func(i int) (uint64, uint64) { return uint64(boolToInt(i == 9)) * busyOps, 0 })
+	fourKeys := newWorld(1, func(i int) (uint64, uint64) { return uint64(boolToInt(i%(op.Slots/4) == 9)) * busyOps, 0 })
+	newLeader := byDefault(t, 3, 1, hotKey)
+	newLeader.groups[1].measured = newLeader.limits.SplitAfter - 1
 	cpu := Workload{CPUPct: 80, Pressure: Pressure{Cores: 1}}
 	apply := Workload{CPUPct: 5, Pressure: Pressure{Cores: 64, ApplyPct: 90}}
 	stalled := Workload{CPUPct: 1, Pressure: Pressure{Cores: 64, ApplyPct: 90}}
@@ -214,6 +217,12 @@ func TestBottlenecks(t *testing.T) {
 		"backlog on three":             {c: byDefault(t, 3, 1, busy), leader: backlog, resource: Log, why: wholeSameDisks},
 		"backlog on four":              {c: byDefault(t, 4, 1, busy), leader: backlog, resource: Log},
 		"a hot key":                    {c: byDefault(t, 9, 1, hotKey), leader: cpu, resource: CPU, why: wholeHotKey},
+		"a hot key on one node":        {c: byDefault(t, 1, 1, hotKey), leader: cpu, resource: CPU, why: wholeHotKey},
+		"a hot key on three":           {c: byDefault(t, 3, 1, hotKey), leader: backlog, resource: Log, why: wholeHotKey},
+		"a hot key over a limit":       {c: byDefault(t, 1, 1, hotKey), leader: cpu, resource: CPU, why: wholeHotKey, limit: 1000},
+		"a hot key at a new leader":    {c: newLeader, leader: cpu},
+		"a hot key in each range":      {c: byDefault(t, 1, 4, fourKeys), leader: cpu, resource: CPU, why: wholeOneNode},
+		"crossed on three":             {c: byDefault(t, 3, 1, busy, pair(0, 16000, 9)), leader: cpu, resource: CPU, why: wholeCrossed},
 		"crossed":                      {c: byDefault(t, 9, 1, busy, pair(0, 16000, 9)), leader: cpu, resource: CPU, why: wholeCrossed},
 		"a partition for each node":    {c: byDefault(t, 4, 4, busy), leader: cpu, resource: CPU, why: wholeManyRanges},
 		"an explicit limit":            {c: byDefault(t, 4, 1, busy), leader: cpu, resource: CPU, why: wholeBelowLimit, limit: 2 * busyOps},
@@ -237,6 +246,60 @@ func TestBottlenecks(t *testing.T) {
 		}
 		if plan := texts(Plan(c.s, reports, c.now, c.limits)); strings.Contains(plan, "split") != (want != nil && test.why == "") {
 			t.Errorf("%s: the plan is %q", name, plan)
+		}
+	}
+}
+
+// withLoads returns a cluster whose ranges have loads in the given proportions. Only the leader of range 1 is saturated.
+// The last moved ranges got their leaders the time measured ago.
+func withLoads(t *testing.T, nodes int, loads []uint64, moved int, measured time.Duration) (*cluster, Reports) {
+	c := byDefault(t, nodes, len(loads), even(busyOps, 0))
+	reports := c.reports()
+	for _, n := range reports {
+		for i := range n.Replicas {
+			r := &n.Replicas[i]
+			if !r.Leads || r.Range == 0 {
+				continue
+			}
+			r.OpsPerSec, r.WritesPerSec = 100*loads[r.Range-1], 100*loads[r.Range-1]
+			if int(r.Range) > len(loads)-moved {
+				r.Measured = measured
+			}
+		}
+	}
+	reports[c.groups[1].leader].Workload.CPUPct = 90
+	return c, reports
+}
+
+func TestSplitNeedsANodeWithRoom(t *testing.T) {
+	for name, test := range map[string]struct {
+		nodes    int
+		loads    []uint64
+		moved    int
+		measured time.Duration
+		want     bool
+	}{
+		"every node is busy":         {nodes: 5, loads: []uint64{16, 9, 9, 8, 8}},
+		"a node leads nothing":       {nodes: 4, loads: []uint64{10, 10, 10}, want: true},
+		"a node leads little":        {nodes: 5, loads: []uint64{14, 11, 10, 10, 5}, want: true},
+		"a busier range needs it":    {nodes: 5, loads: []uint64{14, 18, 9, 9}},
+		"two shares":                 {nodes: 7, loads: []uint64{22, 8, 8, 8, 8, 8, 8}, want: true},
+		"one range has just moved":   {nodes: 8, loads: []uint64{14, 9, 9, 9, 9, 9, 9, 1}, moved: 1, measured: freshFor},
+		"five have just moved":       {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30*time.Second - 1},
+		"five have stayed that idle": {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30 * time.Second, want: true},
+	} {
+		c, reports := withLoads(t, test.nodes, test.loads, test.moved, test.measured)
+		if plan := texts(Plan(c.s, reports, c.now, c.limits)); strings.Contains(plan, "split partition 1 ") != test.want {
+			t.Errorf("%s: the plan is %q", name, plan)
+		}
+	}
+}
+
+func TestNewLeadersMoveNoReplicas(t *testing.T) {
+	for measured, want := range map[time.Duration]bool{0: false, freshFor: true} {
+		c, reports := withLoads(t, 9, []uint64{10, 10, 10, 10, 0, 0, 0, 0, 0}, 5, measured)
+		if plan := texts(Plan(c.s, reports, c.now, c.limits)); strings.Contains(plan, "balancing replicas") != want {
+			t.Errorf("after %v without load, the plan is %q", measured, plan)
 		}
 	}
 }

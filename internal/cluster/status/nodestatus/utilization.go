@@ -17,9 +17,6 @@ const (
 	waitsPerUseMax = 4
 	// routingMemory is how long a request of a client that routes by key counts.
 	routingMemory = time.Minute
-	// limitMemory is how long a node reports Pressure.LimitOpsPerSec. A steady load that needs
-	// two leaders is therefore merged and split again at most once in this time.
-	limitMemory = 24 * time.Hour
 )
 
 // ledLoad summarizes the loads of the partitions that a node leads.
@@ -96,11 +93,11 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	waits := resource == placement.Log || resource == placement.CPU && percent(u.used) <= placement.SparePct
 	switch {
 	case waits && p.Lasted >= 2*cpuHalfLife && r.led.opsPerSec >= placement.BusyOpsMin:
-		if u.limitUntil-limitMemory < u.spareAt { // The rate is from an earlier saturation.
+		if u.limitUntil-placement.LimitMemoryMax < u.spareAt { // The rate is from an earlier saturation.
 			p.LimitOpsPerSec = 0
 		}
 		// The highest rate counts, because the averages still show a saturation while the load ends.
-		p.LimitOpsPerSec, u.limitUntil = max(p.LimitOpsPerSec, uint64(r.led.opsPerSec)), r.at+limitMemory
+		p.LimitOpsPerSec, u.limitUntil = max(p.LimitOpsPerSec, uint64(r.led.opsPerSec)), r.at+placement.LimitMemoryMax
 	case r.at >= u.limitUntil:
 		p.LimitOpsPerSec = 0
 	}

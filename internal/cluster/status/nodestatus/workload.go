@@ -27,11 +27,15 @@ const workloadInterval = 10 * time.Second
 // watchWorkloads measures this node's utilization until ctx is done. On the meta leader, it also fetches the workloads
 // of all nodes.
 func (m *Monitor) watchWorkloads(ctx context.Context) {
+	var limits placement.LimitMemory
 	for ok := m.cfg.CPU != nil; ok; ok = clock.Pause(ctx, workloadInterval) {
 		m.utilization.add(m.takeReading(), m.cfg.Limits.MergeAfter)
 		var all map[string]*placement.Workload
 		if meta := m.cfg.Replicas.Get(fsm.Meta); meta != nil && meta.Leads() {
 			all = m.fetchWorkloads(ctx)
+			limits.Filter(all, m.cfg.Clock.Mono(), m.cfg.Limits.MergeAfter)
+		} else {
+			limits = placement.LimitMemory{}
 		}
 		m.workloads.Store(&all)
 	}

@@ -57,7 +57,7 @@ func TestUtilizationMeter(t *testing.T) {
 	run(time.Minute, 1, "25 90 {4 0 90 2m0s 700 false}")
 	r.led = ledLoad{}
 	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false}")
-	run(limitMemory, 1, "25 25 {4 0 0 0s 0 false}")
+	run(placement.LimitMemoryMax, 1, "25 25 {4 0 0 0s 0 false}")
 }
 
 func TestWaitsForACoreCount(t *testing.T) {
