@@ -77,13 +77,16 @@ func TestBordersFollowTheWorkload(t *testing.T) {
 			pipeline = append(pipeline, "SET"+pair)
 			mset += pair
 		}
-		if !run(5*time.Minute, "no client routes by key", pipeline...) {
+		if !run(5*time.Minute, "no client routes by key", "GET a") {
 			t.Fatal("the log does not say why the partition is left whole:", log.String())
 		}
 		report := s.servers[1].health.Report(context.Background(), false)
 		if warnings := strings.Join(report.Warnings, "\n"); len(report.Bottlenecks) != 1 ||
 			!strings.Contains(warnings, "is short of CPU; its partition 1 is not split: every node holds it and no client routes by key") {
 			t.Errorf("the status has the bottlenecks %v and the warnings %q", report.Bottlenecks, warnings)
+		}
+		if !run(5*time.Minute, "would cross every border", pipeline...) {
+			t.Fatal("the log does not name the crossing writes, which routing would not help:", log.String())
 		}
 		routing = "CLUSTER SLOTS"
 		for _, writes := range [][]string{pipeline, {mset}, {script}} {

@@ -97,3 +97,37 @@ func TestAutomaticSplit(t *testing.T) {
 		}
 	})
 }
+
+// Waits for a core saturate the leader for a while. The split that they cause is undone although the load stays.
+func TestSplitIsUndoneAfterTheWaits(t *testing.T) {
+	longtest.SkipIfShort(t)
+	synctest.Test(t, func(t *testing.T) {
+		const crowdedFor = 100 * time.Second
+		c, began := clustertest.New(t, disktest.Dir(t), 3, 1, 1), time.Now()
+		c.Tune = func(i int, cfg *node.Config) {
+			cfg.Limits.MergeAfter, cfg.KeepLeaders = 10*time.Second, true
+			cfg.RoutingClients = func() bool { return true }
+			cfg.CPU = func() (used, waited time.Duration, cores int) {
+				return time.Since(began) / 5, min(time.Since(began), crowdedFor), 1 + 9*i // Only node 0 is short of CPU.
+			}
+		}
+		defer c.Close()
+		c.OpenAll()
+		reads := make([]op.Op, 500)
+		for i := range reads {
+			reads[i] = &op.Get{Key: fmt.Append(nil, i)}
+		}
+		for _, want := range []int{2, 1} {
+			for len(c.Nodes[0].Router().State().Ranges) != want {
+				if time.Since(began) > 6*time.Minute {
+					t.Fatalf("the cluster has not reached %d partitions", want)
+				}
+				c.Do(0, reads...)
+				time.Sleep(time.Second)
+			}
+		}
+		if after := time.Since(began) - crowdedFor; after < 80*time.Second {
+			t.Errorf("the merge came only %v after the waits", after)
+		}
+	})
+}
