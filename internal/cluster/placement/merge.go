@@ -21,6 +21,7 @@ func (p *planner) merge() {
 	room := p.limits.SplitsAtOnce - p.changing
 	costs := newBorders(p.view).existing()
 	for i := 0; i+1 < len(p.ranges()) && remaining > least && room > 0; i++ {
+		p.holdUnmeasured(i)
 		if !p.mayMerge(i) || !p.mayMerge(i+1) || p.s.Ranges[i].Replication != p.s.Ranges[i+1].Replication {
 			continue
 		}
@@ -33,6 +34,15 @@ func (p *planner) merge() {
 			room--
 			i++ // The right range cannot also be a left one.
 		}
+	}
+}
+
+// holdUnmeasured keeps the balancers from a settled range i and its right neighbour during the seconds in which a
+// new leader of the neighbour reports nothing. They would undo the move that has prepared a merge.
+func (p *planner) holdUnmeasured(i int) {
+	left, right := &p.groups[i], &p.groups[i+1]
+	if p.mayMerge(i) && left.load.Measured >= p.limits.MergeAfter && !right.measured() && right.margin() >= 0 {
+		left.touched, right.touched = true, true
 	}
 }
 

@@ -354,6 +354,20 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	}
 }
 
+// The last move before a merge has changed the leader of the right range. The balancers must not separate the two.
+func TestPreparedMergeOutlastsANewLeader(t *testing.T) {
+	c := byDefault(t, 5, 2, even(0, 0))
+	left, right := c.groups[1], c.groups[2]
+	c.s.Ranges[1].Replicas = c.s.Ranges[0].Replicas
+	right.conf, right.leader, right.measured = left.conf, left.leader, 0
+	left.measured = c.limits.MergeAfter
+	expect(t, "while the new leader measures", c.plans(), "")
+	left.measured--
+	if plan := c.plans(); !strings.Contains(plan, "balancing") {
+		t.Errorf("while no merge is due, the plan is %q", plan)
+	}
+}
+
 // Pauses that are shorter than MergeAfter do not undo a split.
 func TestBurstsKeepTheirSplit(t *testing.T) {
 	busy, idle := even(busyOps, 0), even(0, 0)
