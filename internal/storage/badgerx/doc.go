@@ -8,8 +8,6 @@
 //     entries and blocks a seek reads. reader.go and iterator.go know which tables a read consults,
 //     and that an iterator keeps its tables. Badger verifies neither an open index nor the framing of
 //     a block (TestDamageThatBadgerIgnores, TestDamageNeverChangesAResult).
-//   - lookup.go reads the private list of memtables and the entries of a block. Txn.Get would search and
-//     verify each table a second time (TestGetAgreesWithBadger).
 //   - listing.go learns of each change of the tables from the encoder that outputcheck.go wraps. Badger
 //     encodes a MANIFEST record before it applies it (TestReadsCheckNewTables).
 //   - memlog.go and files.go know Badger's file names and parse its memtable logs. DB.Sync does not

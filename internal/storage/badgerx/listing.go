@@ -232,9 +232,8 @@ func findTable(run []*listedTable, key []byte) int {
 	return sort.Search(len(run), func(i int) bool { return y.CompareKeys(run[i].last, key) >= 0 })
 }
 
-// get searches each table that may hold the key.
-func (l *listing) get(q *lookup) error {
-	key := q.key
+// checkGet verifies what a point read needs. key ends with the read's version.
+func (l *listing) checkGet(key []byte) error {
 	hash := y.Hash(y.ParseKey(key))
 	for _, run := range l.runs {
 		i := findTable(run, key)
@@ -243,7 +242,7 @@ func (l *listing) get(q *lookup) error {
 		}
 		admitted, err := run[i].MayHold(hash)
 		if admitted {
-			err = run[i].get(q)
+			err = run[i].checkGet(key)
 		}
 		if err != nil {
 			return err

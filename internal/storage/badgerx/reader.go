@@ -1,6 +1,7 @@
 package badgerx
 
 import (
+	"errors"
 	"slices"
 	"sync"
 
@@ -12,11 +13,9 @@ import (
 // concurrent use.
 //
 // Badger does not expose its tables, so Reader maps their files a second time. Both mappings show the
-// same pages. A point read takes its value from the blocks that it has verified. Along with a scan, a
-// TableChecker verifies the part of each table that Badger uses for it.
+// same pages. Along with each read, a TableChecker verifies the part of each table that Badger uses for it.
 type Reader struct {
-	db        *badger.DB
-	memTables memTables
+	db *badger.DB
 
 	mu      sync.RWMutex
 	listing *listing
@@ -25,11 +24,7 @@ type Reader struct {
 // NewReader returns a reader of db. beforeOpen must be the result of LatestRecord from before db was
 // opened, because Badger may already be flushing or compacting. The caller must close the reader.
 func NewReader(db *badger.DB, beforeOpen *Record) (*Reader, error) {
-	mem, err := findMemTables(db)
-	if err != nil {
-		return nil, err
-	}
-	r := &Reader{db: db, memTables: mem, listing: &listing{latest: beforeOpen}}
+	r := &Reader{db: db, listing: &listing{latest: beforeOpen}}
 	if err := r.replace(r.listing); err != nil {
 		return nil, err
 	}
@@ -68,26 +63,38 @@ func (r *Reader) acquire() *listing {
 	return r.listing
 }
 
-// Get returns a copy of the value of a key in a read-only transaction.
+// Get returns the value of a key in a read-only transaction. The value stays valid after the transaction.
 //
-// Get searches the memtables and the listed tables, and starts again if Badger's tables were no longer the
-// listed ones. Badger adds a table before it drops the memtable or the tables with the same entries, so Get misses
-// no entry. Starting again also discards the errors from a table that Badger has deleted, which looks damaged.
+// Get verifies the listed tables, reads, and starts again if Badger's tables were no longer the listed
+// ones. That also discards the errors from a table that Badger has deleted, which looks damaged.
 func (r *Reader) Get(txn *badger.Txn, key []byte) ([]byte, bool, error) {
 	versioned := y.KeyWithTs(key, txn.ReadTs())
 	for {
-		q := lookup{key: versioned}
 		l := r.acquire()
-		r.memTables.get(&q)
-		err := l.get(&q)
+		err := l.checkGet(versioned)
 		l.release()
-		if !l.isCurrent(r.db) {
-			err = r.replace(l)
-		} else if err == nil {
-			return q.result()
+		var value []byte
+		var ok bool
+		if err == nil { // Badger may exit the process at a damaged index.
+			value, ok, err = get(txn, key)
 		}
-		if err != nil {
+		if l.isCurrent(r.db) {
+			return value, ok, err
+		}
+		if err := r.replace(l); err != nil {
 			return nil, false, err
 		}
 	}
+}
+
+func get(txn *badger.Txn, key []byte) (value []byte, ok bool, err error) {
+	item, err := txn.Get(key)
+	if errors.Is(err, badger.ErrKeyNotFound) {
+		return nil, false, nil
+	}
+	if err == nil {
+		// Badger does not reuse the item or its value, so the value needs no copy.
+		err = item.Value(func(v []byte) error { value = v; return nil })
+	}
+	return value, err == nil, err
 }

@@ -23,7 +23,7 @@ import (
 // Badger's format of a table (Builder.finishBlock and Builder.Done in package table):
 //
 //	table:    block... [index][length of the index 4] checksum
-//	block:    [content] checksum
+//	block:    [entries] checksum
 //	checksum: [pb.Checksum with a CRC-32C][its length 4]
 //
 // Lengths are big endian. The index is an fb.TableIndex. It holds the Bloom filter, and an entry for
@@ -202,17 +202,17 @@ func (t *TableChecker) checkedEntry(x *tableIndex, block int) (indexEntry, error
 	return e, nil
 }
 
-// checkedBlock verifies a block and its index entry, and returns the block's content.
-func (t *TableChecker) checkedBlock(x *tableIndex, block int) ([]byte, error) {
+// checkBlock verifies a block and its index entry.
+func (t *TableChecker) checkBlock(x *tableIndex, block int) error {
 	e, err := t.checkedEntry(x, block)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	content, checksum, ok := cutLength(t.data[e.offset:][:e.length])
 	if !ok || !isChecksum(checksum, content) {
-		return nil, t.damaged(int(e.offset), "the block does not match its checksum")
+		return t.damaged(int(e.offset), "the block does not match its checksum")
 	}
-	return content, nil
+	return nil
 }
 
 // search returns the first block whose first key is above a key. It verifies the entries that Badger's
@@ -247,7 +247,7 @@ func (t *TableChecker) verify() (maxVersion uint64, err error) {
 		return 0, err
 	}
 	for block := range x.entrySums {
-		if _, err := t.checkedBlock(x, block); err != nil {
+		if err := t.checkBlock(x, block); err != nil {
 			return 0, err
 		}
 	}
@@ -289,29 +289,22 @@ func (x *tableIndex) findClearBit(hash uint32) (chunk int, found bool) {
 	return 0, false
 }
 
-// get searches the table for a key that the filter has admitted.
-func (t *TableChecker) get(q *lookup) (err error) {
+// checkGet verifies what a point read needs after the filter has admitted its key. key ends with the
+// read's version.
+func (t *TableChecker) checkGet(key []byte) (err error) {
 	defer t.endAccess(debug.SetPanicOnFault(true), &err)
 	x, err := t.loadIndex()
 	if err != nil {
 		return err
 	}
-	after, err := t.search(x, q.key)
+	after, err := t.search(x, key)
 	if err == nil && after > 0 {
-		err = t.getInBlock(x, after-1, q)
+		err = t.checkBlock(x, after-1)
 	}
-	if err != nil || after == len(x.entrySums) || !y.SameKey(x.entry(after).firstKey, q.key) {
+	if err != nil || after == len(x.entrySums) || !y.SameKey(x.entry(after).firstKey, key) {
 		return err
 	}
-	return t.getInBlock(x, after, q) // It begins with an older version of the key.
-}
-
-func (t *TableChecker) getInBlock(x *tableIndex, block int, q *lookup) error {
-	content, err := t.checkedBlock(x, block)
-	if err == nil {
-		parseBlock(content).get(q)
-	}
-	return err
+	return t.checkBlock(x, after) // It begins with an older version of the key.
 }
 
 // BlockCursor follows an iterator over one table, and verifies each block that the iterator reaches.
@@ -342,7 +335,7 @@ func (c *BlockCursor) Seek(t *TableChecker, key []byte, reverse bool) (err error
 		after = len(x.entrySums)
 	}
 	if err == nil && reverse && after < len(x.entrySums) {
-		_, err = t.checkedBlock(x, after) // A reverse seek may go to this block first, and then step back.
+		err = t.checkBlock(x, after) // A reverse seek may go to this block first, and then step back.
 	}
 	if err != nil {
 		return err
@@ -353,7 +346,7 @@ func (c *BlockCursor) Seek(t *TableChecker, key []byte, reverse bool) (err error
 // enter verifies a block, and the index entry that tells the iterator where to continue.
 func (c *BlockCursor) enter(x *tableIndex, block int) error {
 	c.block, c.edge = block, c.edge[:0]
-	if _, err := c.table.checkedBlock(x, block); err != nil {
+	if err := c.table.checkBlock(x, block); err != nil {
 		return err
 	}
 	next := c.next()
