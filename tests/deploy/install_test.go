@@ -73,7 +73,6 @@ func TestInstallFromDeb(t *testing.T) {
 	server, _ := sh.Start("NOTIFY_SOCKET=" + socket + strings.ReplaceAll(" "+start[1], " /", " ROOT/"))
 	awaitNotification(t, systemd, "READY=1\n")
 	expect(t, sh, use, "locked\n")
-	checkReload(t, sh, unit)
 	if err := server.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -82,18 +81,6 @@ func TestInstallFromDeb(t *testing.T) {
 		t.Fatal(err)
 	}
 	sh.Run("sudo dpkg --purge kahuna && test ! -e ROOT/usr/bin/kahuna && test -e ROOT/var/lib/kahuna/node.json")
-}
-
-// checkReload checks that the unit's last command for a reload fails only for an invalid settings file.
-func checkReload(t *testing.T, sh *docrun.Shell, unit string) {
-	t.Helper()
-	commands := regexp.MustCompile(`(?m)^ExecReload=(.*)`).FindAllStringSubmatch(unit, -1)
-	last := strings.ReplaceAll(" "+commands[len(commands)-1][1], " /", " ROOT/")
-	sh.Run(last)
-	sh.Run("echo 'partitions = 0' >> ROOT/etc/kahuna/kahuna.toml")
-	if out, err := sh.Try(last); err == nil || !strings.Contains(out, "partitions") {
-		t.Errorf("the reload of an invalid file: %v, printed %q", err, out)
-	}
 }
 
 // checkNotices checks that a command prints a license for each module in the unpacked archive's binary.

@@ -25,7 +25,7 @@ func TestUpgradeProcedure(t *testing.T) {
 			t.Fatal(err)
 		}
 		sh.Replace = []string{
-			"sudo dpkg -i kahuna_" + version.Number + `_"$(dpkg --print-architecture)".deb`, "install " + binary + " " + installed,
+			"sudo dpkg -i --force-confold kahuna_" + version.Number + `_"$(dpkg --print-architecture)".deb`, "install " + binary + " " + installed,
 			"sudo -u kahuna ", "", "sudo systemctl restart kahuna", "",
 			"/etc/kahuna/kahuna.toml", settings, "sudo kahuna", "kahuna", "--wait", "--wait --interval 300ms",
 		}
