@@ -67,3 +67,8 @@ func (s *state) leaseNames(o *op.LeaseNames, now op.Timestamp) (res op.Result) {
 	}
 	return res
 }
+
+func (b fakeLeaseBackend) Run(ctx context.Context, j *coord.Job) (coord.Outcome, error) {
+	results, done, err := b.Atomic(ctx, j.Ops, j.Watches)
+	return coord.Outcome{Results: results, Done: done}, err
+}
