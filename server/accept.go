@@ -54,6 +54,11 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 // admit starts serving a connection. If the server has MaxClients connections, the new one gets a
 // reserved place or is rejected.
 func (s *Server) admit(nc net.Conn, port PortKind) {
+	// Sentinel clients need no login, so they must leave places for the clients that do.
+	if most := s.MaxClients(); port == PortSentinel && s.open.Load() >= most-most/4 {
+		s.reject(nc)
+		return
+	}
 	ordinary := s.takePlace()
 	if !ordinary && s.cfg.ReservedClients == 0 {
 		s.reject(nc)

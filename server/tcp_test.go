@@ -103,3 +103,18 @@ func TestMaxClients(t *testing.T) {
 	d.send(t, "PING\r\n")
 	d.expect(t, "+PONG\r\n")
 }
+
+func TestSentinelClientsLeavePlacesForOthers(t *testing.T) {
+	r, dial := startTCP(t, Config{MaxClients: 4}, &funcHandler{serve: basic})
+	for i := range 4 {
+		near, far := net.Pipe()
+		defer near.Close()
+		r.admit(far, PortSentinel)
+		if i == 3 {
+			newClient(near).expect(t, "-"+errMaxClients+"\r\n")
+		}
+	}
+	c := dial()
+	c.send(t, "PING\r\n")
+	c.expect(t, "+PONG\r\n")
+}

@@ -33,6 +33,9 @@ func (k *kahunaNode) startFailover(ports *ports, h *commands.Sentinel) {
 	if h != nil {
 		deps.Own.Client = k.addressForClients(ports.client, cfg.AdvertisePort)
 		deps.Own.Sentinel = k.addressForClients(ports.sentinel, cfg.AdvertiseSentinelPort)
+		if membership.Loopback(ports.client.Addr().String()) && !membership.Loopback(ports.sentinel.Addr().String()) && cfg.AdvertisePort == 0 {
+			k.log.Warn().Str("listen", cfg.Listen).Msg("remote Sentinel clients cannot reach this node as their master; set listen to an address that they can reach")
+		}
 		deps.OnSwitch = h.Announce
 		port = &sentinelPort{k: k, handler: h, listen: ports.reopenSentinel}
 		port.failures = k.log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})

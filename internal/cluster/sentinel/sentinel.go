@@ -31,6 +31,8 @@ const (
 	checkInterval = 250 * time.Millisecond
 	// switchTime is how long a stopping master serves after its handover, while the clients learn of it.
 	switchTime = 250 * time.Millisecond
+	// recoveryTime is how much later than the meta leader a master may recover from an outage of both.
+	recoveryTime = time.Second
 	// A caller of Await polls at awaitPoll, for at most awaitMax.
 	awaitPoll = 20 * time.Millisecond
 	awaitMax  = 2 * time.Second
@@ -85,6 +87,8 @@ type Service struct {
 	stopping atomic.Bool
 	// announced is the last address of a master that Run has seen.
 	announced string
+	// caughtUp is when Run last brought the local replica up to date.
+	caughtUp time.Time
 }
 
 // New returns a Service and registers its RPC handler. Only Start may be called next.
@@ -127,17 +131,18 @@ func (s *Service) step(ctx context.Context) error {
 		if err := d.Meta.CatchUp(ctx, recordKey); err != nil {
 			return err
 		}
+		s.caughtUp = time.Now()
 	}
 	r, version, err := s.local()
 	if err != nil {
 		return err
 	}
-	if r.Nodes[d.NodeID] != d.Own {
+	if r.Nodes[d.NodeID] != d.Own && slices.Contains(d.Router.State().Members(), d.NodeID) {
 		r.Nodes[d.NodeID] = d.Own
 		return s.write(ctx, r, version)
 	}
 	s.publish(r)
-	if d.Router.KnownLeader(fsm.Meta) != d.NodeID {
+	if d.Router.KnownLeader(fsm.Meta) != d.NodeID || r.MasterAddr() != "" && time.Since(s.caughtUp) < recoveryTime {
 		return nil
 	}
 	_, err = s.replace(ctx, r, version)
