@@ -176,7 +176,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A Kahuna node reaches another only through a third node.
+          summary: The link between two running Kahuna nodes is broken.
           runbook: '{{ $externalLabels.runbook_base }}docs/operations/runbook.md#kahunabrokenlink'
       - alert: KahunaForeignCluster
         expr: max by (job) (kahuna_foreign_nodes) > 0

@@ -320,7 +320,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: bad, instance: n1}
             exp_annotations:
-              summary: A Kahuna node reaches another only through a third node.
+              summary: The link between two running Kahuna nodes is broken.
               runbook: docs/operations/runbook.md#kahunabrokenlink
   - interval: 1m
     input_series:

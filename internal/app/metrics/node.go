@@ -19,7 +19,7 @@ func (c *Collector) partitionMetrics(e *scrape, s *node.Stats) {
 		float64(s.FaultTolerance))
 	e.gauge("foreign_nodes", "Addresses of join or of members at which this node has found a node of another cluster.",
 		float64(len(c.Node.Membership().Foreign())))
-	e.gauge("broken_links", "Nodes that this node reaches only through a relay, because the direct link is broken.",
+	e.gauge("broken_links", "Running nodes to which the direct link from this node is broken.",
 		float64(len(c.Node.Endpoint().BrokenLinks())))
 	e.gauge("clock_offset_seconds", "How far cluster time is ahead of this node's wall clock. NaN while the node has no contact with the timestamp oracle.",
 		c.clockOffset())

@@ -110,7 +110,7 @@ func (e *Endpoint) AddAddressIfCurrent(ctx context.Context, node, addr string) {
 	if (*e.addresses.Load())[node] == addr {
 		return
 	}
-	response, err := e.net.Call(ctx, addr, appendRecipient([]byte{byte(Ping)}, node))
+	response, err := e.net.Call(ctx, addr, pingRequest(node, 0))
 	if err == nil && len(response) > 0 && response[0] == statusOK {
 		e.AddAddress(node, addr)
 	}

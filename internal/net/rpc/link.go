@@ -1,10 +1,8 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -24,6 +22,7 @@ import (
 //
 //	path     observation                                                   next path
 //	direct   only relays answer, in failoverRounds consecutive rounds      the fastest relay
+//	direct   the direct link is impaired, and no relay answers             direct; broken after impairedRounds
 //	direct   anything else                                                 direct; the probes end
 //	relay    the relay fails, in failoverRounds consecutive rounds         direct, unless only relays answer
 //	relay    the direct link answers, in returnRounds consecutive rounds   direct; the probes end
@@ -31,6 +30,8 @@ const (
 	// probeInterval is the duration of a round, and the timeout of its pings.
 	probeInterval  = time.Second
 	failoverRounds = 2
+	// impairedRounds leaves a slow link the time to open its connections.
+	impairedRounds = 5
 	// returnRounds limits how often a flapping link interrupts calls.
 	returnRounds = 30
 	// candidatesMax is how many nodes a round tries in addition to the current relay.
@@ -44,10 +45,12 @@ type link struct {
 	path      atomic.Pointer[path]
 	// generation is the last known generation of the node's stampTable, or 0.
 	generation atomic.Uint64
-	// broken is set while calls use a relay and the direct link does not answer.
+	// broken is set while the direct link fails although the node is running.
 	broken atomic.Pointer[BrokenLink]
 	// probing is set while a prober runs.
 	probing atomic.Bool
+	// checkingSize is set while checkSize runs, and dropsLarge is its last result.
+	checkingSize, dropsLarge atomic.Bool
 	// tried counts the candidates of all rounds, so that the next round tries others. The prober owns it.
 	tried int
 }
@@ -96,7 +99,8 @@ func (e *Endpoint) link(node string) *link {
 	return l.(*link)
 }
 
-// BrokenLink describes a node that From reaches only through a relay. From, To and Relay are node IDs.
+// BrokenLink describes a running node that the direct calls of From do not reach. From, To and Relay are node IDs.
+// Relay is "" if no other path works either.
 type BrokenLink struct {
 	From, To, Relay string
 	// Error is the error of the last direct ping that failed.
@@ -152,6 +156,8 @@ type prober struct {
 	failures int
 	// directAnswers counts the consecutive rounds in which the direct link has answered.
 	directAnswers int
+	// impaired counts the consecutive rounds in which the direct ping has returned errImpaired.
+	impaired int
 }
 
 // round is the outcome of one round of pings.
@@ -171,7 +177,7 @@ func (p *prober) run(ctx context.Context) {
 			return
 		}
 		p.observe(r)
-		if !clock.Pause(ctx, probeInterval-time.Since(began)) || p.relay() == "" && p.failures == 0 {
+		if !clock.Pause(ctx, probeInterval-time.Since(began)) || p.relay() == "" && p.failures == 0 && p.impaired == 0 {
 			return
 		}
 	}
@@ -236,6 +242,10 @@ func (p *prober) observe(r round) {
 	} else {
 		p.directAnswers = 0
 	}
+	p.impaired++
+	if !errors.Is(r.directErr, errImpaired) {
+		p.impaired = 0
+	}
 	p.failures++
 	if current == "" && best == "" || current != "" && r.relay == current {
 		p.failures = 0
@@ -258,7 +268,7 @@ func (p *prober) observe(r round) {
 func (p *prober) report(previous string, directErr error) {
 	relay := p.relay()
 	switch {
-	case relay == "" || p.directAnswers >= failoverRounds:
+	case relay == "" && p.impaired < impairedRounds || p.directAnswers >= failoverRounds:
 		p.link.broken.Store(nil)
 	case directErr != nil:
 		p.link.broken.Store(&BrokenLink{From: p.e.self, To: p.link.node, Relay: relay, Error: directErr.Error()})
@@ -273,51 +283,3 @@ func (p *prober) report(previous string, directErr error) {
 			Msg("the link to a peer is broken; relaying calls through another node")
 	}
 }
-
-// connector is an optional interface of a network that has several connections to each peer.
-type connector interface {
-	// Connect opens all connections to a peer that are not open.
-	Connect(ctx context.Context, addr string) error
-}
-
-// connect returns an error unless calls of all kinds can be sent to a node. A ping alone uses only one
-// connection.
-func (e *Endpoint) connect(ctx context.Context, node string) error {
-	c, ok := e.net.(connector)
-	if !ok {
-		return nil
-	}
-	addr, err := e.address(node)
-	if err != nil {
-		return err
-	}
-	if err := c.Connect(ctx, addr); err != nil {
-		return fmt.Errorf("cannot open another connection: %w", err)
-	}
-	return nil
-}
-
-// ping returns nil if a node answers through a relay, or directly if relay is "", and if all connections of
-// that path are open.
-func (e *Endpoint) ping(ctx context.Context, relay, node string) error {
-	addr, err := e.address(node)
-	if err != nil {
-		return err
-	}
-	response, err := e.callVia(ctx, relay, addr, appendRecipient([]byte{byte(Ping)}, node))
-	if errors.Is(err, context.DeadlineExceeded) {
-		return errNoAnswer
-	}
-	if err != nil {
-		return err
-	}
-	if _, err := responseBody(addr, response); err != nil {
-		return err
-	}
-	return e.connect(ctx, cmp.Or(relay, node))
-}
-
-var errNoAnswer = errors.New("no answer within " + probeInterval.String())
-
-// Late copy: a ping changes nothing.
-func handlePing(context.Context, []byte) ([]byte, error) { return []byte{statusOK}, nil }

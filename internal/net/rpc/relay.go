@@ -130,10 +130,10 @@ func relayKind(kind byte) Kind {
 	return Relay
 }
 
-// handleRelay passes a call on to its recipient. For a ping, it first checks its own connections.
+// handleRelay passes a call on to its recipient. For a ping, it first checks its own link.
 func (e *Endpoint) handleRelay(ctx context.Context, request []byte) ([]byte, error) {
 	if rest, node, _ := splitRecipient(request); len(rest) > 0 && Kind(rest[0]) == Ping {
-		if err := e.connect(ctx, string(node)); err != nil {
+		if err := e.checkHop(ctx, string(node)); err != nil {
 			return nil, err
 		}
 	}

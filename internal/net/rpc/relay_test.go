@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/raftgroup"
@@ -31,6 +32,8 @@ type mesh struct {
 	intercept atomic.Pointer[func(from, to string, kind rpc.Kind) ([]byte, error)]
 	// refuseStream, if set, gets the body of each stream from a to b, which then fails.
 	refuseStream atomic.Pointer[func(body io.Reader)]
+	// largeDelays holds the time.Duration that large messages take on a link such as "ab".
+	largeDelays sync.Map
 	// relayed counts the requests that were sent to a relay.
 	relayed atomic.Int64
 	// lastRelayed is the last of those requests.
@@ -53,8 +56,25 @@ func (p meshPort) Call(ctx context.Context, addr string, request []byte) ([]byte
 			return response, err
 		}
 	}
-	return p.Network.Call(ctx, addr, request)
+	return p.Probe(ctx, addr, request)
 }
+
+func (p meshPort) Probe(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	passes := func(link string, message []byte) bool {
+		delay, ok := p.m.largeDelays.Load(link)
+		return !ok || len(message) < len(large) || clock.Pause(ctx, delay.(time.Duration))
+	}
+	if !passes(p.LocalAddr()+addr, request) {
+		return nil, ctx.Err()
+	}
+	response, err := p.Network.Call(ctx, addr, request)
+	if !passes(addr+p.LocalAddr(), response) {
+		return nil, ctx.Err()
+	}
+	return response, err
+}
+
+var large = strings.Repeat("x", 9000)
 
 // Stream fails from a to b while mesh.refuseStream is set.
 func (p meshPort) Stream(ctx context.Context, addr string, request []byte, body io.Reader) ([]byte, error) {
@@ -322,6 +342,65 @@ func TestLinkThatAdmitsNoNewConnectionIsBroken(t *testing.T) {
 		if m.relay() != "e" {
 			t.Errorf("the relay is %q, want e", m.relay())
 		}
+	})
+}
+
+func TestLinkThatDropsLargePacketsIsBroken(t *testing.T) {
+	for _, c := range []struct {
+		links  string
+		delay  time.Duration
+		broken bool
+		relay  string
+	}{
+		{"ab", time.Hour, true, "c"},
+		{"ba", time.Hour, true, "c"},
+		{"ab cb", time.Hour, true, ""},
+		{"ab ac", time.Hour, true, ""},
+		{"ab", 5100 * time.Millisecond, true, "c"},
+		{"ab", 4900 * time.Millisecond, false, ""},
+	} {
+		withMesh(t, "abc", func(t *testing.T, m *mesh) {
+			for link := range strings.FieldsSeq(c.links) {
+				m.largeDelays.Store(link, c.delay)
+			}
+			_ = m.call(large, time.Second)
+			time.Sleep(20 * time.Second)
+			got := m.endpoints["a"].BrokenLinks()
+			if (len(got) > 0) != c.broken || m.relay() != c.relay || c.broken && !strings.Contains(got[0].Error, "MTU") {
+				t.Errorf("%+v: the broken links are %+v", c, got)
+			}
+			if err := m.call(large, time.Second); (err == nil) != (c.relay != "") {
+				t.Errorf("%+v: a large call returned %v", c, err)
+			}
+			m.largeDelays.Clear()
+			time.Sleep(10 * time.Second)
+			if got := m.endpoints["a"].BrokenLinks(); len(got) > 0 {
+				t.Errorf("%+v: after the repair, the broken links are %+v", c, got)
+			}
+		})
+	}
+}
+
+func TestImpairedLinkWithoutARelayIsReported(t *testing.T) {
+	withMesh(t, "abc", func(t *testing.T, m *mesh) {
+		m.intercept.Store(new(func(_, to string, kind rpc.Kind) ([]byte, error) {
+			if to == "b" && !rpc.IsControl(byte(kind)) {
+				return nil, raftgroup.ErrUnreachable
+			}
+			return nil, nil
+		}))
+		expect := func(after time.Duration, want int) {
+			t.Helper()
+			time.Sleep(after)
+			if got := m.endpoints["a"].BrokenLinks(); len(got) != want {
+				t.Errorf("the broken links are %+v, want %d", got, want)
+			}
+		}
+		_ = m.call("x", time.Second)
+		expect(3500*time.Millisecond, 0)
+		expect(time.Second, 1)
+		m.Isolate("b")
+		expect(2*time.Second, 0)
 	})
 }
 

@@ -1,6 +1,6 @@
 // Package transport implements raftgroup.Network over TCP. It carries all traffic between nodes.
 //
-// A node has one listener and keeps up to three connections, called lanes, to each peer that it
+// A node has one listener and keeps up to four connections, called lanes, to each peer that it
 // calls (lane.go). Calls are multiplexed on them by id, and responses arrive in any order. A stream
 // (a snapshot) gets its own connection. Only the dialer sends requests on a connection.
 //

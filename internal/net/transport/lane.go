@@ -17,10 +17,11 @@ const (
 	laneControl = iota // calls that prove liveness; see Config.IsControl
 	laneData           // other calls
 	laneBulk           // other calls with a large request
+	laneProbe          // see Network.Probe
 	lanes
 )
 
-var laneNames = [lanes]string{"control", "data", "bulk"}
+var laneNames = [lanes]string{"control", "data", "bulk", "probe"}
 
 // The dial backoff. The first two attempts after a working connection are immediate.
 const (
@@ -52,7 +53,7 @@ func (p *peer) laneFor(request []byte) *lane {
 	return &p.lanes[laneData]
 }
 
-// Connect opens those lanes to a peer that are not open. A firewall that admits no new connections can
+// Connect opens the lanes that Call uses for a peer. A firewall that admits no new connections can
 // leave one lane working while the others cannot be opened.
 func (n *Network) Connect(ctx context.Context, addr string) error {
 	p, err := n.peer(addr)
@@ -64,6 +65,17 @@ func (n *Network) Connect(ctx context.Context, addr string) error {
 		return err
 	})
 	return cmp.Or(errs...)
+}
+
+// Probe is like Call for a request that the link may drop. It has a lane of its own, because a packet that
+// never arrives blocks its connection.
+func (n *Network) Probe(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	p, err := n.peer(addr)
+	if err != nil {
+		return nil, err
+	}
+	p.lanes[laneProbe].resetBackoff() // A lost probe must not keep the next one from being sent.
+	return p.lanes[laneProbe].call(ctx, request)
 }
 
 // limits returns the limits of the lane's connection. The bulk lane may stall as long as a stream,

@@ -73,6 +73,25 @@ func TestSmallCallsDoNotQueueBehindLargeRequest(t *testing.T) {
 	})
 }
 
+func TestCallsDoNotQueueBehindProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, h := newPipes(), sizedHandler{down: make(chan string, 16)}
+		p.wrap = func(c net.Conn) net.Conn { return slowConn{c} }
+		a, b := p.node(t, "a", h), p.node(t, "b", h)
+		defer p.close(t, b)
+		defer p.close(t, a)
+		go a.Probe(t.Context(), "b", []byte{heartbeatKind, 1})
+		time.Sleep(time.Second)
+		began := time.Now()
+		for _, request := range [][]byte{{heartbeatKind, 0}, {0x20, 0}, make([]byte, raftgroup.LargeBytes+1)} {
+			if _, err := a.Call(t.Context(), "b", request); err != nil || time.Since(began) > time.Second {
+				t.Errorf("a call of kind %#x ended after %v with %v", request[0], time.Since(began), err)
+			}
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
 // A large response and the one behind it arrive after their deadlines, and heartbeats pass them.
 func TestLargeResponseOutlastsDeadline(t *testing.T) {
 	withSlowLink(t, func(call func(time.Duration, ...byte) error) {

@@ -9,8 +9,8 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-// BrokenLink describes a node that From reaches only through Relay. A link that fails in both
-// directions appears twice.
+// BrokenLink describes a node that From reaches only through Relay, which is "" if no path carries all calls. A link
+// that fails in both directions appears twice.
 type BrokenLink struct {
 	From  string `json:"from"`
 	To    string `json:"to"`
@@ -37,7 +37,7 @@ func (v *view) addBrokenLinks(r *Report, reported []rpc.BrokenLink) {
 	r.CaughtUp = r.CaughtUp && r.FaultTolerance > 0
 
 	first := r.BrokenLinks[0]
-	problem := fmt.Sprintf("the link from %s to %s is broken (%s), and %s relays its traffic", first.From, first.To, first.Error, first.Relay)
+	problem := fmt.Sprintf("the link from %s to %s is broken (%s), and %s relays its traffic", first.From, first.To, first.Error, cmp.Or(first.Relay, "no node"))
 	if len(pairs) > 1 {
 		problem += fmt.Sprintf("; %s affected in all", text.Count(len(pairs), "link"))
 	}

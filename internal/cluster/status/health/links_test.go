@@ -36,6 +36,15 @@ func TestBrokenLinksDegradeTheReport(t *testing.T) {
 	}
 }
 
+func TestBrokenLinkWithoutARelay(t *testing.T) {
+	v, _ := restartView("uuu", true)
+	r := &Report{Verdict: Healthy}
+	v.addBrokenLinks(r, []rpc.BrokenLink{brokenLink("1", "0", "")})
+	if r.Verdict != Degraded || !strings.Contains(r.Reason, "no node relays") || !strings.Contains(r.NextStep(), "can fail") {
+		t.Errorf("got %+v with the next step %q", r, r.NextStep())
+	}
+}
+
 func TestRelayWaitsBeforeItStops(t *testing.T) {
 	for _, c := range []struct {
 		nodes string

@@ -37,8 +37,11 @@ func (r *Report) NextStep() string {
 		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
 	case len(r.BrokenLinks) > 0:
 		l := r.BrokenLinks[0]
-		return "Repair the network between the peer ports of " + l.From + " and " + l.To + ". Keep " + l.Relay +
-			" running meanwhile (runbook: KahunaBrokenLink)."
+		meanwhile := "Keep " + l.Relay + " running meanwhile"
+		if l.Relay == "" {
+			meanwhile = "Commands that need this link can fail meanwhile"
+		}
+		return "Repair the network between the peer ports of " + l.From + " and " + l.To + ". " + meanwhile + " (runbook: KahunaBrokenLink)."
 	case len(r.slowDisks()) > 0:
 		return "Check the disk of " + strings.Join(r.slowDisks(), ", ") + ", and repair or replace it. The other nodes take over " +
 			"the leaderships meanwhile, so keep them running (runbook: KahunaSlowNode)."
