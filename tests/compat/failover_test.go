@@ -1,15 +1,10 @@
 package compat
 
 import (
-	"bufio"
-	"cmp"
-	"context"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
+	"flag"
+	"fmt"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,156 +12,166 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
+	"kahuna/tests/framework/netns"
+	"kahuna/tests/framework/wire"
 )
 
-// TestFailover runs the programs for Java, Rust and Python's job queues on a default cluster of three
-// nodes, and kills its leader once for all of them.
+var requestTimeout = flag.Duration("request-timeout", 15*time.Second, "the request timeout of TestFailover's nodes; use the server's default of 5s to measure")
+
+const (
+	clientsGuide = "../../docs/guide/clients.md"
+	// waitMax is long enough that a busy machine does not fail a test.
+	waitMax = 3 * time.Minute
+)
+
+// TestFailover runs libraries in Sentinel mode on three nodes, and the Java libraries also in cluster mode. It kills
+// the master of a default cluster, and then cuts off the next master of a cluster with four partitions. Each master
+// leads all partitions. redis-rs and RQ use a proxy, and run only through the kill. With -v, the test logs the
+// recovery times.
 //
-// A program's arguments are a load balancer that prefers the leader, a follower's main port, the
-// list of cluster ports, and the list of their proxies.
+// A program's arguments are a proxy that prefers the first master, another node's main port, the list of
+// cluster ports, the list of their proxies, and the list of Sentinel ports. It prints "ok NAME TIME" whenever the client
+// NAME has completed a write that began at TIME, in Unix milliseconds, and "kill" when it is ready for the faults. At
+// the end of its input, it runs its last checks. It exits with an error if a check fails.
 func TestFailover(t *testing.T) {
 	longtest.SkipUnlessFull(t)
-	nodes, admin := startPlacedCluster(t)
-	var mainPorts, clusterPorts, proxies []string
-	for _, node := range nodes {
-		mainPorts = append(mainPorts, node.Listen)
-		clusterPorts = append(clusterPorts, node.ClusterListen)
-		proxies = append(proxies, startProxy(t, node.ClusterListen))
+	java, rust := buildJava(t), buildRust(t)
+	c := startSentinels(t)
+	first := c.master()
+	args := c.programArgs(first)
+	for _, section := range []string{"Cluster mode", "Kahuna's clients"} {
+		command := python(t, "-c", c.guideCode(section)+"client.set('guide', 'works'); assert client.get('guide')")
+		program(t, nil, command[0], command[1:]...)
 	}
-	args := []string{startProxy(t, mainPorts...), nodes[2].Listen, strings.Join(clusterPorts, ","), strings.Join(proxies, ",")}
 
-	// The subtests wait for each other, so they cannot depend on the limit of -parallel.
-	var built, ready, finished sync.WaitGroup
-	killed := make(chan struct{})
-	builders := map[string]func(*testing.T) []string{"Java": buildJava, "Rust": buildRust, "Celery": jobQueue("celery"), "RQ": jobQueue("rq")}
-	built.Add(len(builders))
-	ready.Add(len(builders))
-	for name, build := range builders {
-		isBuilt, isReady := sync.OnceFunc(built.Done), sync.OnceFunc(ready.Done)
-		finished.Go(func() {
-			defer isBuilt()
-			defer isReady()
-			t.Run(name, func(t *testing.T) {
-				command := build(t)
-				isBuilt()
-				built.Wait()
-				runThroughFailover(t, nil, append(command, args...), func() {
-					isReady()
-					<-killed
-				})
-			})
-		})
+	clients := newProgress("redis-py", "go-redis", "ioredis", "jedis", "lettuce", "redisson", "celery", "bullmq")
+	start := func(name string, command []string) *application {
+		return startApplication(t, name, append(command, args...), clients)
 	}
-	ready.Wait()
-	killLeader(t, nodes, admin, "0", "1")
-	operate(t, admin, "SET failover done")
-	close(killed)
-	finished.Wait()
+	slowest := start("Java", java)
+	slowest.awaitReady() // The other programs would only use up the CPU meanwhile.
+	proxied := []*application{start("Rust", rust), start("RQ", python(t, "testdata/clients/rq_jobs.py"))}
+	direct := []*application{
+		slowest,
+		start("Celery", python(t, "testdata/clients/celery_jobs.py")),
+		start("redis-py", python(t, "testdata/clients/counter.py", c.guideCode("Sentinel"))),
+		start("BullMQ", []string{"env", "NODE_PATH=" + nodeLibraries(t), "node", "testdata/clients/bullmq.js"}),
+	}
+	startGoRedis(t, c.addrs(framework.SentinelPort, first), clients)
+	for _, a := range slices.Concat(proxied, direct) {
+		a.awaitReady()
+	}
+
+	killed := c.failMaster("kill", clients, func(master int) { c.Kill(master) })
+	finishAll(proxied)
+	must(t, c.Start(killed))
+	must(t, c.Await(waitMax, c.Placed))
+	for _, slot := range []int{12288, 8192, 4096} {
+		c.partitions = append(c.partitions, c.operate(killed, "PARTITION SPLIT 1 AT ", slot))
+	}
+	c.failMaster("cut", clients, c.isolate)
+	finishAll(direct)
 }
 
-// startPlacedCluster starts three nodes and waits until each has its replicas. It also returns a
-// connection to the last node.
-func startPlacedCluster(t *testing.T) ([]*framework.Server, scripttest.Call) {
-	nodes := startCluster(t, 3)
-	admin := scripttest.Dial(t, nodes[2].Listen)
-	for !t.Failed() && !strings.Contains(operate(t, admin, "INFO cluster"), "placement:complete") {
-		time.Sleep(10 * time.Millisecond)
-	}
-	return nodes, admin
-}
-
-// killLeader makes the first node the leader of the partitions, and kills it.
-func killLeader(t *testing.T, nodes []*framework.Server, admin scripttest.Call, partitions ...string) {
-	for _, id := range partitions { // The cluster may have balanced the leaders.
-		operate(t, admin, "PARTITION LEADER ", id, " n0")
-	}
-	nodes[0].Kill()
-}
-
-// runThroughFailover runs a program that prints "kill" when it is ready for a failover. It then calls
-// failover and closes the program's input. The program exits with an error if a check fails.
-func runThroughFailover(t *testing.T, env, command []string, failover func()) {
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
-	defer cancel()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Env, cmd.Stderr, cmd.WaitDelay = append(os.Environ(), env...), &stderr, time.Minute
-	in, err := cmd.StdinPipe()
+func must(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "kill\n" {
-		cancel()
-		t.Fatalf("the program printed %q: %v\n%s", line, cmd.Wait(), &stderr)
-	}
-	failover()
-	in.Close()
-	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, &stderr)
-	}
-	t.Log(&stderr)
 }
 
-// buildJava compiles and lints the Maven project together with the classes of the Java guide.
-func buildJava(t *testing.T) []string {
-	const project = "testdata/clients/java"
-	quickStart := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
-	dir := t.TempDir()
-	need(t, "JDK 17 or newer", exec.Command("javac", "--release", "17", "-version"))
-	resolve := exec.Command("mvn", "-B", "-q", "-f", project, "dependency:build-classpath", "-Dmdep.outputFile="+dir+"/classpath")
-	resolve.Env = append(os.Environ(), "MAVEN_OPTS="+strings.Join(quickStart, " ")+" "+os.Getenv("MAVEN_OPTS"))
-	need(t, "Maven and the libraries of "+project, resolve)
-	libraries, err := os.ReadFile(dir + "/classpath")
-	if err != nil {
-		t.Fatal(err)
-	}
-	classPath := dir + string(os.PathListSeparator) + string(libraries)
+// sentinels is a cluster of three nodes that answer as Sentinels.
+type sentinels struct {
+	*framework.Cluster
+	t          *testing.T
+	partitions []string
+}
 
-	sources, _ := filepath.Glob(project + "/src/main/java/*.java") // The pattern is valid.
-	// The timeout must exceed request-timeout-ms of startCluster, and the job must become due.
-	adapt := strings.NewReplacer("Duration.ofSeconds(10)", "Duration.ofSeconds(20)", "0 0 3 * * *", "* * * * * *")
-	for _, section := range []string{"Settings", "A lock with a fencing token", "A scheduled job that runs once", "A sequence"} {
-		code := docrun.Blocks(t, "../../docs/guide/java.md", section, 1)[0]
-		file := filepath.Join(dir, regexp.MustCompile(`(?m)^class (\w+)`).FindStringSubmatch(code)[1]+".java")
-		if err := os.WriteFile(file, []byte(adapt.Replace(code)), 0o600); err != nil {
-			t.Fatal(err)
+func startSentinels(t *testing.T) *sentinels {
+	args := []string{"--request-timeout-ms", fmt.Sprint(requestTimeout.Milliseconds())}
+	c, err := framework.NewCluster(framework.ClusterConfig{Nodes: 3, Program: kahunaPath, Args: args, Sentinel: true})
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.Logs())
 		}
-		sources = append(sources, file)
-	}
-	// The warnings for paths and class files concern the libraries' archives.
-	javac := []string{"-J" + quickStart[0], "-J" + quickStart[1], "-Xlint:all,-path,-classfile", "-Werror", "-proc:none", "-cp", classPath, "-d", dir}
-	compile(t, exec.Command("javac", append(javac, sources...)...))
-	return append(append([]string{"java"}, quickStart...), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", classPath, "Main")
+		must(t, c.Close())
+	})
+	return &sentinels{Cluster: c, t: t, partitions: []string{"0", "1"}}
 }
 
-// buildRust builds the program for redis-rs, in CARGO_TARGET_DIR if that is set.
-func buildRust(t *testing.T) []string {
-	const manifest = "--manifest-path=testdata/clients/rust/Cargo.toml"
-	need(t, "Cargo 1.91 or newer and the crates of testdata/clients/rust", exec.Command("cargo", "fetch", "--locked", "--target=host-tuple", manifest))
-	target := cmp.Or(os.Getenv("CARGO_TARGET_DIR"), t.TempDir())
-	compile(t, exec.Command("cargo", "build", "--frozen", manifest, "--target-dir", target))
-	return []string{filepath.Join(target, "debug", "kahuna-compat")}
+// addrs returns a port's address on each node, beginning with the node first.
+func (c *sentinels) addrs(port, first int) (all []string) {
+	for i := range c.Size() {
+		all = append(all, c.Addr((first+i)%c.Size(), port))
+	}
+	return all
 }
 
-func compile(t *testing.T, cmd *exec.Cmd) {
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd.Args[0], err, out)
+func (c *sentinels) programArgs(master int) []string {
+	mainPorts, clusterPorts := c.addrs(framework.ClientPort, master), c.addrs(framework.ClusterPort, master)
+	var proxies []string
+	for _, addr := range clusterPorts {
+		proxies = append(proxies, startProxy(c.t, addr))
 	}
+	return []string{startProxy(c.t, mainPorts...), mainPorts[2], strings.Join(clusterPorts, ","), strings.Join(proxies, ","),
+		strings.Join(c.addrs(framework.SentinelPort, master), ",")}
 }
 
-// jobQueue returns the builder of the program for a Python library.
-func jobQueue(library string) func(*testing.T) []string {
-	return func(t *testing.T) []string {
-		python := []string{"env", "PYTHONPATH=" + os.Getenv("TEST_PYTHON_LIBRARIES"), debianPython, "-B"}
-		find := "import importlib.util, sys; sys.exit(not importlib.util.find_spec(sys.argv[1]))"
-		need(t, "the packages of testdata/clients/requirements.txt in TEST_PYTHON_LIBRARIES", exec.Command(python[0], append(python[1:], "-c", find, library)...))
-		return append(python, "testdata/clients/"+library+"_jobs.py")
+// guideCode returns the code of a section of the guide, with the cluster's addresses.
+func (c *sentinels) guideCode(section string) string {
+	adapt := strings.NewReplacer("10.0.0.1", c.Net.IP(0), "10.0.0.2", c.Net.IP(1), "10.0.0.3", c.Net.IP(2))
+	return adapt.Replace(docrun.Blocks(c.t, clientsGuide, section, 1)[0])
+}
+
+func (c *sentinels) operate(node int, parts ...any) string {
+	return operate(c.t, scripttest.Dial(c.t, c.Addr(node, framework.ClientPort)), parts...)
+}
+
+// master waits until all nodes name the same master, and returns it.
+func (c *sentinels) master() (node int) {
+	must(c.t, c.Await(waitMax, func() error {
+		var named []string
+		for _, addr := range c.addrs(framework.SentinelPort, 0) {
+			conn, err := wire.Dial(addr, waitMax)
+			if err != nil {
+				return err
+			}
+			reply, err := conn.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "kahuna")
+			conn.Close()
+			if err != nil || len(reply.Parts) != 2 {
+				return fmt.Errorf("%s names no master: %v, %v", addr, reply, err)
+			}
+			named = append(named, reply.Parts[0].Text+":"+reply.Parts[1].Text)
+		}
+		named = slices.Compact(named)
+		node = slices.Index(c.addrs(framework.ClientPort, 0), named[0])
+		if node < 0 || len(named) > 1 {
+			return fmt.Errorf("the nodes name the masters %v", named)
+		}
+		return nil
+	}))
+	return node
+}
+
+// failMaster makes the master lead all partitions, injects a fault into it, and waits until all clients work again.
+// It returns that node.
+func (c *sentinels) failMaster(fault string, clients *progress, inject func(master int)) int {
+	master := c.master()
+	for _, id := range c.partitions {
+		c.operate(master, "PARTITION LEADER ", id, " ", framework.Name(master))
 	}
+	clients.await(c.t, "before the "+fault)
+	inject(master)
+	c.t.Logf("recovery after the %s:\n%s", fault, clients.await(c.t, "after the "+fault))
+	return master
+}
+
+// isolate cuts a node off from the other nodes, but not from the clients.
+func (c *sentinels) isolate(node int) {
+	var links []netns.Link
+	for _, other := range c.Others(node) {
+		links = append(links, netns.Link{From: node, To: other}, netns.Link{From: other, To: node})
+	}
+	must(c.t, c.Net.Cut(links, 0))
 }

@@ -16,6 +16,9 @@ import (
 // The ports of a cluster node. They are the same in every namespace.
 const (
 	ClientPort, ClusterPort, PeerPort, AdminPort = 6379, 6380, 6381, 6382
+
+	// SentinelPort is open with ClusterConfig.Sentinel.
+	SentinelPort = 26379
 )
 
 // PlaceMax bounds how long a new cluster may take to place all replicas.
@@ -44,6 +47,8 @@ type ClusterConfig struct {
 	DistanceMilli int
 	// Impairable lets a test delay a node's syncs and block its log.
 	Impairable bool
+	// Sentinel makes the nodes answer as Sentinels.
+	Sentinel bool
 	// Zones holds the zone of each node, if the nodes have zones.
 	Zones []string
 	// Foreign, if not nil, runs another server than Kahuna, for a comparison.

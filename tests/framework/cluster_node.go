@@ -81,6 +81,9 @@ func (c *Cluster) args(i int) []string {
 		}
 		args = append(args, "--join", strings.Join(peers, ","))
 	}
+	if c.cfg.Sentinel {
+		args = append(args, "--sentinel-listen", c.Addr(i, SentinelPort))
+	}
 	if c.cfg.Zones != nil {
 		args = append(args, "--zone", c.cfg.Zones[i])
 	}

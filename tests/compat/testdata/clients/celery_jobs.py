@@ -1,9 +1,28 @@
 """Checks that Celery completes immediate, delayed, retried and grouped tasks before and after a failover."""
 
+import contextlib
+import sys
+import threading
+import time
+
 from celery import Celery, chord
-from job_queues import URL, WAIT_MAX, await_failover, run_checks, span_failover, start_worker, until
+from job_queues import (
+    WAIT_MAX,
+    await_failover,
+    failed_over,
+    processes,
+    run_checks,
+    span_failover,
+    start_worker,
+    until,
+)
+from kombu.exceptions import OperationalError
+
+URL = ";".join(f"sentinel://{address}" for address in sys.argv[5].split(","))
+last_sent = processes.Value("q", 0)  # when the last heartbeat that has run was sent
 
 app = Celery("compat", broker=URL, backend=URL)
+app.conf.broker_transport_options = app.conf.result_backend_transport_options = {"master_name": "kahuna"}
 app.conf.broker_channel_error_retry = True
 app.conf.worker_proc_alive_timeout = WAIT_MAX
 long_task = app.task(span_failover, name="long")
@@ -24,6 +43,18 @@ def flaky(self):
     if self.request.retries == 0:
         raise self.retry(countdown=0)
     return self.request.retries
+
+
+@app.task(ignore_result=True)
+def heartbeat(sent: int) -> None:
+    last_sent.value = sent
+
+
+def send_heartbeats() -> None:
+    while not failed_over.wait(0.2):
+        with contextlib.suppress(OperationalError):
+            heartbeat.delay(int(time.time() * 1000))
+        print(f"ok celery {last_sent.value}\n", end="", flush=True)
 
 
 def consume(queue):
@@ -52,7 +83,11 @@ def checks():
     run_tasks()
     backlog = [double.apply_async([n], queue="backlog") for n in range(10)]
     running = long_task.delay()
+    sender = threading.Thread(target=send_heartbeats)
+    sender.start()
+    until("a heartbeat", lambda: last_sent.value)
     await_failover()
+    sender.join()
     assert value_of(running)
     run_tasks()
     consume("backlog")

@@ -5,7 +5,6 @@ import os
 import sys
 import time
 
-URL = f"redis://{sys.argv[1]}"
 WAIT_MAX = 180
 
 processes = multiprocessing.get_context("fork")
@@ -31,7 +30,7 @@ def span_failover():
 
 def await_failover():
     assert job_started.wait(WAIT_MAX), "the long job did not start"
-    print("kill", flush=True)
+    print("kill\n", end="", flush=True)  # One write, because another thread may print too.
     sys.stdin.read()
     failed_over.set()
 

@@ -1,11 +1,13 @@
 """Checks that RQ completes immediate, retried and dependent jobs before and after a failover."""
 
 import operator
+import sys
 
-from job_queues import URL, WAIT_MAX, await_failover, run_checks, span_failover, start_worker, until
+from job_queues import WAIT_MAX, await_failover, run_checks, span_failover, start_worker, until
 from redis import Redis
 from rq import Queue, Retry, Worker, get_current_job
 
+URL = f"redis://{sys.argv[1]}"
 connection = Redis.from_url(URL, socket_timeout=WAIT_MAX)
 queue = Queue("default", connection=connection, default_timeout=-1)
 backlog = Queue("backlog", connection=connection, default_timeout=-1)

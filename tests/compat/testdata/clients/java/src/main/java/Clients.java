@@ -18,18 +18,19 @@ import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.HostAndPortMapper;
 import redis.clients.jedis.UnifiedJedis;
 
-/** Creates clients with the settings of docs/guide/java.md, whose class Kahuna has those for the main port. */
+/** Creates clients with the settings of docs/guide/java.md, whose class Kahuna has those for Sentinel mode. */
 final class Clients {
-    private static final int TIMEOUT_MILLI = (int) Kahuna.TIMEOUT.toMillis();
+    static final int TIMEOUT_MILLI = (int) Kahuna.TIMEOUT.toMillis();
 
-    static Config redissonConfig(HostAndPort at) {
-        Config config = Kahuna.redisson(at.getHost(), at.getPort()).setLockWatchdogTimeout(Load.TTL.toMillis());
-        config.useSingleServer().setConnectionMinimumIdleSize(2).setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI);
+    static Config redissonConfig(Set<String> sentinels) {
+        Config config = Kahuna.redisson(sentinels).setLockWatchdogTimeout(Load.TTL.toMillis());
+        config.useSentinelServers().setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
+                .setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI);
         return config.setNettyThreads(2);
     }
 
-    static RedissonClient redisson(HostAndPort at) {
-        return Redisson.create(redissonConfig(at));
+    static RedissonClient redisson(Set<String> sentinels) {
+        return Redisson.create(redissonConfig(sentinels));
     }
 
     static RedissonClient redissonCluster(List<HostAndPort> nodes) {
@@ -45,8 +46,22 @@ final class Clients {
         return redis.clients.jedis.RedisClusterClient.builder().nodes(Set.copyOf(nodes)).maxAttempts(attempts).clientConfig(config).build();
     }
 
+    static UnifiedJedis jedis(HostAndPort at) {
+        var config = DefaultJedisClientConfig.builder().timeoutMillis(TIMEOUT_MILLI).build();
+        return redis.clients.jedis.RedisClient.builder().hostAndPort(at).clientConfig(config).build();
+    }
+
+    static RedisCommands<String, String> lettuce(Set<String> sentinels) {
+        String uri = "redis-sentinel://" + String.join(",", sentinels) + "?timeout=" + TIMEOUT_MILLI + "ms#kahuna";
+        return lettuce(RedisURI.create(uri), Kahuna.LETTUCE_OPTIONS);
+    }
+
     static RedisCommands<String, String> lettuce(HostAndPort at, ClientOptions options) {
-        RedisClient client = RedisClient.create(uri(at));
+        return lettuce(uri(at), options);
+    }
+
+    private static RedisCommands<String, String> lettuce(RedisURI uri, ClientOptions options) {
+        RedisClient client = RedisClient.create(uri);
         client.setOptions(options);
         return client.connect().sync();
     }
@@ -59,8 +74,8 @@ final class Clients {
         return client.connect().sync();
     }
 
-    static LettuceConnectionFactory spring(HostAndPort at) {
-        LettuceConnectionFactory connections = Kahuna.spring(at.getHost(), at.getPort());
+    static LettuceConnectionFactory spring(Set<String> sentinels) {
+        LettuceConnectionFactory connections = Kahuna.spring(sentinels);
         connections.afterPropertiesSet();
         return connections;
     }

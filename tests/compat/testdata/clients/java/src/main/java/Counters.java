@@ -1,33 +1,41 @@
 import io.lettuce.core.ClientOptions;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.ToLongFunction;
+import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
+import org.redisson.config.Config;
 import redis.clients.jedis.HostAndPort;
-import redis.clients.jedis.RedisClient;
+import redis.clients.jedis.UnifiedJedis;
 
 /** Checks that no client loses or repeats an increment, and that the guide's sequence has no gaps. */
 final class Counters {
-    static void add(Load load, HostAndPort balancer, HostAndPort follower, List<HostAndPort> cluster) throws Exception {
+    static void add(Load load, HostAndPort balancer, Set<String> sentinels, List<HostAndPort> cluster) throws Exception {
         Callable<Boolean> control = counter("lose-reply:control", Clients.lettuce(balancer, ClientOptions.create())::incr);
         Load.expectViolation("an increment was repeated", control::call);
 
-        for (HostAndPort at : List.of(balancer, follower)) {
-            String place = at == balancer ? "balancer" : "follower";
-            count(load, "jedis-" + place, Kahuna.jedis(at.getHost(), at.getPort())::incr);
-            count(load, "lettuce-" + place, Clients.lettuce(at, Kahuna.LETTUCE_OPTIONS)::incr);
-            count(load, "redisson-" + place, incrementer(Clients.redisson(at)));
-        }
+        count(load, "jedis", Kahuna.jedis(sentinels)::incr);
+        count(load, "lettuce", Clients.lettuce(sentinels)::incr);
+        count(load, "redisson", incrementer(Clients.redisson(sentinels)));
+        Load.await("a client with Redisson's default timeout and retries", () -> {
+            var defaults = new Config().useSentinelServers();
+            Config config = Clients.redissonConfig(sentinels);
+            config.useSentinelServers().setTimeout(defaults.getTimeout()).setRetryAttempts(defaults.getRetryAttempts());
+            count(load, "redisson-defaults", incrementer(Redisson.create(config)));
+            return true;
+        });
         count(load, "jedis-cluster", Clients.jedisCluster(cluster, 1, node -> node)::incr);
         count(load, "lettuce-cluster", Clients.lettuceCluster(cluster)::incr);
         count(load, "redisson-cluster", incrementer(Clients.redissonCluster(cluster)));
 
-        RedisClient jedis = Kahuna.jedis(balancer.getHost(), balancer.getPort());
+        UnifiedJedis jedis = Kahuna.jedis(sentinels);
+        UnifiedJedis lossy = Clients.jedis(balancer);
         var next = new AtomicLong(1);
         load.repeat("sequence", () -> {
             long want = next.get();
-            long number = Invoices.numberFor(jedis, (want == 2 ? "lose-reply:" : "") + "order-" + want);
+            long number = Invoices.numberFor(want == 2 ? lossy : jedis, "lose-reply:order-" + want);
             Load.require(number == next.getAndIncrement(), "order " + want + " has the number " + number);
             return true;
         });

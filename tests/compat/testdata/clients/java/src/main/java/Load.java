@@ -36,8 +36,10 @@ final class Load {
         public void run() {
             while (true) {
                 try {
-                    Thread.sleep(successes.get() < 10 ? 20 : 500); // Saves CPU while another step waits for a timeout.
+                    Thread.sleep(200);
+                    long began = System.currentTimeMillis();
                     if (step.call()) {
+                        System.out.println("ok " + getName() + " " + began);
                         successes.incrementAndGet();
                     }
                 } catch (Exception e) {
@@ -66,7 +68,6 @@ final class Load {
     void runThroughFailover() throws Exception {
         workers.forEach(Worker::start);
         awaitProgress();
-        awaitProgress(); // The steps are at full speed again.
         System.out.println("kill");
         System.in.readAllBytes();
         awaitProgress();

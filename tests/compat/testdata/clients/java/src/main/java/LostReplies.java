@@ -1,5 +1,6 @@
 import io.lettuce.core.ClientOptions;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.redisson.Redisson;
@@ -7,22 +8,25 @@ import org.redisson.api.RScript;
 import org.redisson.api.RedissonClient;
 import org.redisson.client.codec.StringCodec;
 import org.redisson.config.Config;
+import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.core.StringRedisTemplate;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.HostAndPortMapper;
-import redis.clients.jedis.RedisClient;
 import redis.clients.jedis.RedisClusterClient;
+import redis.clients.jedis.UnifiedJedis;
 
-/** Checks the table of repeated writes in docs/guide/java.md. The proxies lose one reply for each key. */
+/** Checks the table of repeated writes in docs/guide/clients.md. The proxies lose one reply for each key. */
 final class LostReplies {
-    private final RedisClient reader;
+    private final UnifiedJedis reader;
 
-    private LostReplies(RedisClient reader) {
+    private LostReplies(UnifiedJedis reader) {
         this.reader = reader;
     }
 
-    static void check(HostAndPort balancer, List<HostAndPort> cluster, List<HostAndPort> proxies) throws InterruptedException {
-        RedisClient jedis = Kahuna.jedis(balancer.getHost(), balancer.getPort());
+    static void check(HostAndPort balancer, Set<String> sentinels, List<HostAndPort> cluster, List<HostAndPort> proxies)
+            throws InterruptedException {
+        UnifiedJedis jedis = Clients.jedis(balancer);
         var writes = new LostReplies(jedis);
         writes.reportsError("jedis", jedis::incr);
 
@@ -32,19 +36,23 @@ final class LostReplies {
 
         writes.repeats("lettuce-default", Clients.lettuce(balancer, ClientOptions.create())::incr);
         writes.repeats("lettuce-filter", Clients.lettuce(balancer, ClientOptions.builder().replayFilter(command -> true).build())::incr);
-        writes.reportsError("spring", new StringRedisTemplate(Clients.spring(balancer)).opsForValue()::increment);
+        var spring = new LettuceConnectionFactory(new RedisStandaloneConfiguration(balancer.getHost(), balancer.getPort()),
+                Kahuna.spring(sentinels).getClientConfiguration());
+        spring.afterPropertiesSet();
+        writes.reportsError("spring", new StringRedisTemplate(spring).opsForValue()::increment);
 
         int retries = new Config().useSingleServer().getRetryAttempts();
         writes.repeats("redisson-default-script", key -> incrementInScript(redisson(balancer, retries), key));
         writes.reportsError("redisson-default-incr", key -> redisson(balancer, retries).getAtomicLong(key).incrementAndGet());
-        int retriesOfGuide = Clients.redissonConfig(balancer).useSingleServer().getRetryAttempts();
+        int retriesOfGuide = Kahuna.redisson(sentinels).useSentinelServers().getRetryAttempts();
         writes.reportsError("redisson-script", key -> incrementInScript(redisson(balancer, retriesOfGuide), key));
     }
 
     /** Creates a client with a short timeout, because Redisson notices a lost reply only then. */
     private static RedissonClient redisson(HostAndPort at, int retries) {
-        Config config = Clients.redissonConfig(at);
-        config.useSingleServer().setTimeout(1000).setRetryAttempts(retries);
+        Config config = new Config().setNettyThreads(2);
+        config.useSingleServer().setAddress("redis://" + at).setConnectionMinimumIdleSize(2).setConnectTimeout(Clients.TIMEOUT_MILLI)
+                .setTimeout(1000).setRetryAttempts(retries);
         return Redisson.create(config);
     }
 

@@ -1,13 +1,14 @@
 import java.util.Arrays;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
 import redis.clients.jedis.HostAndPort;
 
-/** Runs the Java libraries through the loss of the leader. See failover_test.go for the arguments and the protocol. */
+/** Runs the Java libraries through the loss of their node. See failover_test.go for the arguments and the protocol. */
 final class Main {
     public static void main(String[] args) {
         try {
-            run(HostAndPort.from(args[0]), HostAndPort.from(args[1]), addresses(args[2]), addresses(args[3]));
+            run(HostAndPort.from(args[0]), Set.of(args[4].split(",")), addresses(args[2]), addresses(args[3]));
         } catch (Throwable e) {
             Load.fail("main", e);
         }
@@ -18,14 +19,14 @@ final class Main {
         return Arrays.stream(list.split(",")).map(HostAndPort::from).toList();
     }
 
-    private static void run(HostAndPort balancer, HostAndPort follower, List<HostAndPort> cluster, List<HostAndPort> proxies)
+    private static void run(HostAndPort balancer, Set<String> sentinels, List<HostAndPort> cluster, List<HostAndPort> proxies)
             throws Exception {
         var load = new Load();
         Load.expectViolation("the lock has two holders", () -> Load.workAlone(new AtomicInteger(1)));
-        LostReplies.check(balancer, cluster, proxies);
-        Counters.add(load, balancer, follower, cluster);
-        RedissonLocks.add(load, balancer, follower, cluster);
-        SpringLocks.add(load, balancer, follower);
+        LostReplies.check(balancer, sentinels, cluster, proxies);
+        Counters.add(load, balancer, sentinels, cluster);
+        RedissonLocks.add(load, sentinels, cluster);
+        SpringLocks.add(load, sentinels);
         load.runThroughFailover();
     }
 }

@@ -1,5 +1,6 @@
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -21,17 +22,17 @@ final class RedissonLocks {
             "spin", client -> client.getSpinLock("spin"),
             "write", client -> client.getReadWriteLock("write").writeLock());
 
-    static void add(Load load, HostAndPort balancer, HostAndPort follower, List<HostAndPort> cluster) throws Exception {
-        RedissonClient single = Clients.redisson(balancer);
+    static void add(Load load, Set<String> sentinels, List<HostAndPort> cluster) throws Exception {
+        RedissonClient single = Clients.redisson(sentinels);
         RedissonClient clustered = Clients.redissonCluster(cluster);
-        listen(follower, clustered);
+        listen(cluster.get(0), clustered);
         holdThroughFailover(load, clustered, single);
         waitThroughFailover(load, clustered);
-        contend(load, "redisson-lock-single", List.of(single, Clients.redisson(follower)));
+        contend(load, "redisson-lock", List.of(single, Clients.redisson(sentinels)));
         contend(load, "redisson-lock-cluster", List.of(clustered, Clients.redissonCluster(cluster)));
         load.afterwards(() -> awaitWakeUp("single-to-cluster", single, clustered));
         load.afterwards(() -> awaitWakeUp("cluster-to-single", clustered, single));
-        load.afterwards(() -> awaitRenewal(balancer));
+        load.afterwards(() -> awaitRenewal(sentinels));
     }
 
     /** Checks that a listener in cluster mode runs several times for one event, as the guide says. */
@@ -116,8 +117,8 @@ final class RedissonLocks {
     }
 
     /** Waits until the watchdog has extended a lock. It starts again if a stall lets the lock expire. */
-    private static void awaitRenewal(HostAndPort at) throws InterruptedException {
-        RedissonClient client = Redisson.create(Clients.redissonConfig(at).setLockWatchdogTimeout(3000));
+    private static void awaitRenewal(Set<String> sentinels) throws InterruptedException {
+        RedissonClient client = Redisson.create(Clients.redissonConfig(sentinels).setLockWatchdogTimeout(3000));
         var attempts = new AtomicInteger();
         Load.await("a renewal", () -> {
             RLock lock = client.getLock("renewed-" + attempts.incrementAndGet());

@@ -16,12 +16,11 @@ import org.springframework.integration.leader.DefaultCandidate;
 import org.springframework.integration.redis.util.RedisLockRegistry;
 import org.springframework.integration.redis.util.RedisLockRegistry.RedisLockType;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
-import redis.clients.jedis.HostAndPort;
 
 /** Checks Spring Integration's locks and elections, and ShedLock, with two instances of an application. */
 final class SpringLocks {
-    static void add(Load load, HostAndPort balancer, HostAndPort follower) throws Exception {
-        List<RedisConnectionFactory> instances = List.of(Clients.spring(balancer), Clients.spring(follower));
+    static void add(Load load, Set<String> sentinels) throws Exception {
+        List<RedisConnectionFactory> instances = List.of(Clients.spring(sentinels), Clients.spring(sentinels));
         for (RedisLockType type : RedisLockType.values()) {
             contend(load, instances, type);
         }

@@ -1,0 +1,177 @@
+package compat
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// application is a running program of TestFailover, which describes the protocol.
+type application struct {
+	t            *testing.T
+	input        io.Closer
+	ready, ended chan struct{}
+}
+
+func startApplication(t *testing.T, name string, command []string, clients *progress) *application {
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitMax)
+	t.Cleanup(cancel)
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Stderr, cmd.WaitDelay = &stderr, time.Minute
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // The job queues start workers.
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	in, err := cmd.StdinPipe()
+	must(t, err)
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	a := &application{t: t, input: in, ready: make(chan struct{}), ended: make(chan struct{})}
+	t.Cleanup(func() { <-a.ended })
+	go func() {
+		defer close(a.ended)
+		a.read(out, clients)
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, &stderr)
+		}
+	}()
+	return a
+}
+
+func (a *application) read(output io.Reader, clients *progress) {
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		var client string
+		var began int64
+		if lines.Text() == "kill" {
+			close(a.ready)
+		} else if _, err := fmt.Sscanf(lines.Text(), "ok %s %d", &client, &began); err == nil {
+			clients.record(client, time.UnixMilli(began))
+		}
+	}
+}
+
+func (a *application) awaitReady() {
+	select {
+	case <-a.ready:
+	case <-a.ended:
+		a.t.Fatal("a program has exited before the first fault")
+	}
+}
+
+// finishAll lets the programs run their last checks, and waits for them.
+func finishAll(all []*application) {
+	for _, a := range all {
+		a.input.Close()
+	}
+	for _, a := range all {
+		<-a.ended
+	}
+}
+
+// startGoRedis checks until the end of the test that go-redis loses and repeats no increment.
+func startGoRedis(t *testing.T, sentinels []string, clients *progress) {
+	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "kahuna", SentinelAddrs: sentinels, MaxRetries: -1})
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		defer client.Close()
+		var last int64
+		for attempt := int64(1); t.Context().Err() == nil; attempt++ {
+			time.Sleep(100 * time.Millisecond)
+			began := time.Now()
+			value, err := client.Incr(t.Context(), "go-redis").Result()
+			if err != nil {
+				continue
+			}
+			if value <= last || value > attempt {
+				t.Errorf("go-redis: attempt %d returned %d after %d", attempt, value, last)
+			}
+			last = value
+			clients.record("go-redis", began)
+		}
+	})
+}
+
+// progress records which clients work.
+type progress struct {
+	mu    sync.Mutex
+	since time.Time
+	// took holds each client's time from since to the end of the first write that began later, or 0.
+	took map[string]time.Duration
+}
+
+// newProgress expects the given clients, and all others that ever complete a write.
+func newProgress(clients ...string) *progress {
+	p := &progress{since: time.Now(), took: map[string]time.Duration{}}
+	for _, client := range clients {
+		p.took[client] = 0
+	}
+	return p
+}
+
+func (p *progress) record(client string, began time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.took[client] == 0 && began.After(p.since) {
+		p.took[client] = time.Since(p.since)
+	}
+}
+
+func (p *progress) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.since = time.Now()
+	for client := range p.took {
+		p.took[client] = 0
+	}
+}
+
+// summary returns the clients that have not worked since the reset, and a table of the others' times.
+func (p *progress) summary() (stuck []string, times string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, client := range slices.Sorted(maps.Keys(p.took)) {
+		if p.took[client] == 0 {
+			stuck = append(stuck, client)
+		} else {
+			times += fmt.Sprintf("%5.1f s  %s\n", p.took[client].Seconds(), client)
+		}
+	}
+	return stuck, times
+}
+
+// await waits until each client has begun and completed a write, and returns a table of the times.
+func (p *progress) await(t *testing.T, when string) string {
+	p.reset()
+	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		stuck, times := p.summary()
+		if len(stuck) == 0 {
+			return times
+		}
+		if t.Failed() || time.Since(began) > waitMax {
+			t.Fatalf("%v do not work %s; the others took:\n%s", stuck, when, times)
+		}
+	}
+}
+
+func TestProgressFindsStuckClients(t *testing.T) {
+	p := newProgress("silent")
+	p.record("late", time.Now().Add(time.Second))
+	p.reset()
+	p.record("late", time.Now().Add(-time.Second))
+	p.record("working", time.Now().Add(time.Second))
+	if stuck, _ := p.summary(); !slices.Equal(stuck, []string{"late", "silent"}) {
+		t.Errorf("the stuck clients are %v", stuck)
+	}
+}

@@ -1,0 +1,34 @@
+"""Checks that redis-py loses and repeats no increment. See failover_test.go for the protocol.
+
+The first argument is the guide's code, which defines `client`.
+"""
+
+import itertools
+import select
+import sys
+import time
+
+import redis
+
+
+def count(client: redis.Redis) -> None:
+    last = 0
+    for attempt in itertools.count(1):
+        if select.select([sys.stdin], [], [], 0.1)[0]:
+            return
+        began = int(time.time() * 1000)
+        try:
+            value = client.incr("redis-py")
+        except redis.RedisError as error:
+            print(repr(error), file=sys.stderr)
+            continue
+        assert last < value <= attempt, f"attempt {attempt} returned {value} after {last}"
+        print("ok redis-py", began, flush=True)
+        if last == 0:
+            print("kill", flush=True)
+        last = value
+
+
+guide: dict[str, redis.Redis] = {}
+exec(sys.argv[1], guide)
+count(guide["client"])
