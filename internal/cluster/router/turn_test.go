@@ -37,3 +37,23 @@ func TestWritersWaitFromVersion7(t *testing.T) {
 		}
 	})
 }
+
+// The refusal of a write does not mean that the log entry was full.
+func TestPipelineStaysTogetherBehindALock(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 1, 1, op.Newest)
+		defer c.Close()
+		r := c.Nodes[0].Router()
+		var ops []op.Op
+		for i := range byte(200) {
+			ops = append(ops, &op.Set{Key: []byte{'k', i}})
+		}
+		r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: 1, Names: []op.Name{ops[1].Target()}, TTLMilli: 60_000}})
+		_, _, before := r.Replica(1).Stats()
+		last := r.Do(t.Context(), ops)[len(ops)-1]
+		if _, _, after := r.Replica(1).Stats(); !last.Succeeded() || after-before > 10 {
+			t.Errorf("%+v after %d log entries", last, after-before)
+		}
+	})
+}

@@ -343,24 +343,19 @@ func TestManyWritersBehindAHungTransaction(t *testing.T) {
 	})
 }
 
-// A node runs the fenced writes of one key one at a time, but they all pass between two transactions.
+// A node runs the fenced writes on one lease one at a time, except while they wait for a lock.
 func TestFencedWritersWaitTogether(t *testing.T) {
 	onHealthyClusters(t, time.Second, func(t *testing.T, w *world) {
-		token := w.session(0).token()
+		first, second := w.session(0), w.session(0)
+		options := fmt.Sprint("IFHELD {b}fence ", first.token(), " LEASE ", first.do("LEASE GRANT 60000 NEAR c").Text)
+		w.session(1).do(lockAll)
 		var running sync.WaitGroup
-		for i := range 10 {
-			s := w.session(i)
-			running.Go(func() { s.do("BEGIN PESSIMISTIC TIMEOUT 60000 | GET a"); time.Sleep(time.Second / 2); s.do("COMMIT") })
-			time.Sleep(20 * time.Millisecond)
-		}
-		for range 10 {
-			s, began := w.session(0), time.Now()
-			running.Go(func() {
-				s.do("KSET a 1 IFHELD {b}fence %s", token)
-				if took := time.Since(began); took > 2500*time.Millisecond {
-					t.Errorf("a write took %v", took)
-				}
-			})
+		running.Go(func() { first.do("KSET a 1 %s", options) })
+		time.Sleep(200 * time.Millisecond)
+		began := time.Now()
+		second.do("KSET {a}free 1 %s", options)
+		if took := time.Since(began); took > 400*time.Millisecond {
+			t.Errorf("the write of a free key took %v", took)
 		}
 		running.Wait()
 	})
