@@ -2,24 +2,14 @@
 
 import contextlib
 import sys
-import threading
 import time
 
 from celery import Celery, chord
-from job_queues import (
-    WAIT_MAX,
-    await_failover,
-    failed_over,
-    processes,
-    run_checks,
-    span_failover,
-    start_worker,
-    until,
-)
+from job_queues import WAIT_MAX, await_failover, processes, run_checks, span_failover, start_worker, until
 from kombu.exceptions import OperationalError
 
 URL = ";".join(f"sentinel://{address}" for address in sys.argv[5].split(","))
-last_sent = processes.Value("q", 0)  # when the last heartbeat that has run was sent
+last_sent = processes.RawValue("q", 0)  # when the last heartbeat that has run was sent
 
 app = Celery("compat", broker=URL, backend=URL)
 app.conf.broker_transport_options = app.conf.result_backend_transport_options = {"master_name": "kahuna"}
@@ -50,16 +40,23 @@ def heartbeat(sent: int) -> None:
     last_sent.value = sent
 
 
-def send_heartbeats() -> None:
-    while not failed_over.wait(0.2):
+class Heartbeats:
+    """Sends tasks to a worker of their own, which it restarts as the guide advises."""
+
+    def __init__(self) -> None:
+        self.worker = consume("heartbeats")
+
+    def send(self) -> None:
+        if not self.worker.is_alive():
+            self.worker = consume("heartbeats")
         with contextlib.suppress(OperationalError):
-            heartbeat.delay(int(time.time() * 1000))
-        print(f"ok celery {last_sent.value}\n", end="", flush=True)
+            heartbeat.apply_async([int(time.time() * 1000)], queue="heartbeats")
+        print("ok celery", last_sent.value, flush=True)
 
 
 def consume(queue):
     options = ["--queues", queue, "--hostname", queue, "--concurrency=2", "--without-mingle", "--loglevel=error"]
-    start_worker(lambda: app.worker_main(["--quiet", "worker", *options]))
+    return start_worker(lambda: app.worker_main(["--quiet", "worker", *options]))
 
 
 def value_of(result):
@@ -83,11 +80,7 @@ def checks():
     run_tasks()
     backlog = [double.apply_async([n], queue="backlog") for n in range(10)]
     running = long_task.delay()
-    sender = threading.Thread(target=send_heartbeats)
-    sender.start()
-    until("a heartbeat", lambda: last_sent.value)
-    await_failover()
-    sender.join()
+    await_failover(Heartbeats().send)
     assert value_of(running)
     run_tasks()
     consume("backlog")

@@ -2,8 +2,10 @@
 
 import multiprocessing
 import os
+import select
 import sys
 import time
+from collections.abc import Callable
 
 WAIT_MAX = 180
 
@@ -19,7 +21,9 @@ def start_worker(work):
         os.dup2(2, 1)
         work()
 
-    processes.Process(target=run).start()
+    worker = processes.Process(target=run)
+    worker.start()
+    return worker
 
 
 def span_failover():
@@ -28,10 +32,11 @@ def span_failover():
     return failed_over.wait(3 * WAIT_MAX)
 
 
-def await_failover():
+def await_failover(meanwhile: Callable[[], None] = lambda: None) -> None:
     assert job_started.wait(WAIT_MAX), "the long job did not start"
-    print("kill\n", end="", flush=True)  # One write, because another thread may print too.
-    sys.stdin.read()
+    print("kill", flush=True)
+    while not select.select([sys.stdin], [], [], 0.2)[0]:
+        meanwhile()
     failed_over.set()
 
 
