@@ -130,14 +130,17 @@ func (s *Sentinel) master(c *command.Call, r *sentinel.Record) any {
 		{"role-reported", "master"}, {"num-slaves", "0"}, {"num-other-sentinels", strconv.Itoa(len(r.Nodes) - 1)}, {"quorum", "1"}}
 }
 
+// sentinels flags only a minority as down. Otherwise this node may be the one that is cut off, and Redisson would
+// forget all Sentinels that work.
 func (s *Sentinel) sentinels(c *command.Call, r *sentinel.Record) any {
+	down := slices.DeleteFunc(slices.Collect(maps.Keys(r.Nodes)), func(id string) bool { return id == s.nodeID || !s.unreachable(id) })
 	others := command.Array{}
 	for _, id := range slices.Sorted(maps.Keys(r.Nodes)) {
 		if id == s.nodeID {
 			continue
 		}
 		flags := "sentinel"
-		if s.unreachable(id) {
+		if slices.Contains(down, id) && 2*len(down) < len(r.Nodes) {
 			flags = "s_down,sentinel,disconnected"
 		}
 		host, port := hostPort(c, r.Nodes[id].Sentinel)

@@ -58,6 +58,12 @@ func (s *Session) Dismissed() bool {
 // a new connection still wait for a leader, which may just have returned. A subscription is never refused, because
 // libraries restore only those that were confirmed.
 func (s *Session) refuseCutOff(x *execution, row *command.Row) bool {
+	// The slot map is outdated. Jedis asks its seed nodes in order, and would keep the first answer for ever.
+	if s.Conn.Cluster && s.h.cutOff.Load() && row.FullName() == "cluster|slots" {
+		s.cutOff.needsCluster.Store(true)
+		s.refuse(x, row, command.ErrorText(errCutOff))
+		return true
+	}
 	if !s.cutOff.dismissed && (!s.h.cutOff.Load() || row.Has("admin")) || reachesNoData(row) {
 		return false
 	}

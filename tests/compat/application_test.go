@@ -105,9 +105,6 @@ func startGoRedis(t *testing.T, sentinels []string, clients *progress) {
 
 // progress records which clients work.
 type progress struct {
-	// excused is a client that need not work. Only the test's goroutine uses it.
-	excused string
-
 	mu    sync.Mutex
 	since time.Time
 	// took holds each client's time from since to the end of the first write that began later, or 0.
@@ -145,9 +142,6 @@ func (p *progress) summary() (stuck []string, times string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, client := range slices.Sorted(maps.Keys(p.took)) {
-		if client == p.excused {
-			continue
-		}
 		if p.took[client] == 0 {
 			stuck = append(stuck, client)
 		} else {

@@ -69,9 +69,7 @@ func TestFailover(t *testing.T) {
 	for _, slot := range []int{12288, 8192, 4096} {
 		c.partitions = append(c.partitions, c.operate(killed, "PARTITION SPLIT 1 AT ", slot))
 	}
-	clients.excused = "jedis-cluster" // It can keep taking its slot map from the node that is cut off.
 	c.failMaster("cut", clients, c.isolate)
-	must(t, c.Net.Heal())
 	finishAll(direct)
 }
 
