@@ -3,6 +3,8 @@ package placement
 import "time"
 
 const (
+	// LimitAfter is how long a saturation must last to set or renew a limit.
+	LimitAfter = 40 * time.Second
 	// The limits count for twice Limits.MergeAfter at first, and at least for limitMemoryMin, which outlasts the
 	// pause between two splits of a growing cluster.
 	limitMemoryMin = 90 * time.Second
@@ -28,7 +30,7 @@ type LimitMemory struct {
 func (m *LimitMemory) Filter(workloads map[string]*Workload, now, mergeAfter time.Duration) {
 	for _, w := range workloads {
 		// A new meta leader does not know the age of a limit, and takes it as new.
-		if w.Pressure.LimitOpsPerSec > 0 && (w.Saturated() != "" || m.keep == 0) {
+		if w.Pressure.LimitOpsPerSec > 0 && (w.Saturated() != "" && w.Pressure.Lasted >= LimitAfter || m.keep == 0) {
 			m.renew(now, mergeAfter)
 		}
 	}

@@ -9,8 +9,9 @@ func TestLimitMemory(t *testing.T) {
 	const usual = 15 * time.Minute
 	var m LimitMemory
 	var now time.Duration
+	lasted := LimitAfter
 	counts := func(backlogPct uint64, at, mergeAfter time.Duration) bool {
-		w := &Workload{Pressure: Pressure{BacklogPct: backlogPct, LimitOpsPerSec: 500}}
+		w := &Workload{Pressure: Pressure{BacklogPct: backlogPct, Lasted: lasted, LimitOpsPerSec: 500}}
 		m.Filter(map[string]*Workload{"n1": w, "n2": {}}, at, mergeAfter)
 		return w.Pressure.LimitOpsPerSec > 0
 	}
@@ -33,6 +34,10 @@ func TestLimitMemory(t *testing.T) {
 		if before, after := counts(0, now-1, step.mergeAfter), counts(0, now, step.mergeAfter); !before || after {
 			t.Errorf("%s: the limit counts just before %v: %v, and then: %v", step.name, step.want, before, after)
 		}
+	}
+	lasted--
+	if counts(90, now, usual) {
+		t.Error("a short burst has revived a limit")
 	}
 	m = LimitMemory{}
 	if !counts(0, now, usual) || counts(0, now+2*usual, usual) {

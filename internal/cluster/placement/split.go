@@ -198,14 +198,14 @@ func (p *planner) saturationExcess(i int) excess {
 func (p *planner) hasReceiver(g *group, own float64) bool {
 	// A range that is this many times as busy as g is split first, and then needs two nodes.
 	const busier = 1.2
-	// A light range stays within one share together with the excess of g, or with another light range.
-	light := max(2-own, 0.5)
+	// A light range stays within one share together with the excess of g, or stays below g together with half of it.
+	light := max(2-own, 0.4*own)
 	free := p.leadersFor(g)
 	for i := range p.ranges() {
 		switch other := &p.groups[i]; {
 		case !other.measured() || other.load.Measured < p.steadyAfter():
 			free-- // A range that has just moved does not count as idle.
-		case p.shares(other) > busier*own:
+		case p.shares(other) > busier*own && p.s.Ranges[i].SplitsAt(other.load.HalfLoad):
 			free -= 2
 		case p.shares(other) > light:
 			free--

@@ -279,14 +279,15 @@ func TestSplitNeedsANodeWithRoom(t *testing.T) {
 		measured time.Duration
 		want     bool
 	}{
-		"every node is busy":         {nodes: 5, loads: []uint64{16, 9, 9, 8, 8}},
-		"a node leads nothing":       {nodes: 4, loads: []uint64{10, 10, 10}, want: true},
-		"a node leads little":        {nodes: 5, loads: []uint64{14, 11, 10, 10, 5}, want: true},
-		"a busier range needs it":    {nodes: 5, loads: []uint64{14, 18, 9, 9}},
-		"two shares":                 {nodes: 7, loads: []uint64{22, 8, 8, 8, 8, 8, 8}, want: true},
-		"one range has just moved":   {nodes: 8, loads: []uint64{14, 9, 9, 9, 9, 9, 9, 1}, moved: 1, measured: freshFor},
-		"five have just moved":       {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30*time.Second - 1},
-		"five have stayed that idle": {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30 * time.Second, want: true},
+		"every node is busy":             {nodes: 5, loads: []uint64{16, 9, 9, 8, 8}},
+		"a node leads nothing":           {nodes: 4, loads: []uint64{10, 10, 10}, want: true},
+		"a node leads little":            {nodes: 5, loads: []uint64{14, 11, 10, 10, 5}, want: true},
+		"half fits beside a light range": {nodes: 5, loads: []uint64{18, 10, 10, 6, 6}, want: true},
+		"a busier range needs it":        {nodes: 5, loads: []uint64{14, 18, 9, 9}},
+		"two shares":                     {nodes: 7, loads: []uint64{22, 8, 8, 8, 8, 8, 8}, want: true},
+		"one range has just moved":       {nodes: 8, loads: []uint64{14, 9, 9, 9, 9, 9, 9, 1}, moved: 1, measured: freshFor},
+		"five have just moved":           {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30*time.Second - 1},
+		"five have stayed that idle":     {nodes: 9, loads: []uint64{10, 10, 10, 5, 5, 5, 5, 5}, moved: 5, measured: 30 * time.Second, want: true},
 	} {
 		c, reports := withLoads(t, test.nodes, test.loads, test.moved, test.measured)
 		if plan := texts(Plan(c.s, reports, c.now, c.limits)); strings.Contains(plan, "split partition 1 ") != test.want {

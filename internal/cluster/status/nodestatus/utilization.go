@@ -92,7 +92,7 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	resource := w.Saturated()
 	waits := resource == placement.Log || resource == placement.CPU && percent(u.used) <= placement.SparePct
 	switch {
-	case waits && p.Lasted >= 2*cpuHalfLife && r.led.opsPerSec >= placement.BusyOpsMin:
+	case waits && p.Lasted >= placement.LimitAfter && r.led.opsPerSec >= placement.BusyOpsMin:
 		if u.limitUntil-placement.LimitMemoryMax < u.spareAt { // The rate is from an earlier saturation.
 			p.LimitOpsPerSec = 0
 		}
