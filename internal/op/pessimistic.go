@@ -56,7 +56,7 @@ const (
 	TurnAwait TurnAction = 0
 	// TurnPreempt is TurnAwait, but first takes the locks away from the holders that are not younger than After.
 	TurnPreempt TurnAction = 1
-	// TurnEnd ends the reservation after TTLMilli, or at the next write of one of its names.
+	// TurnEnd ends the reservation after TTLMilli, or at the next write of the name that it has waited for.
 	TurnEnd TurnAction = 2
 )
 

@@ -63,10 +63,12 @@ const (
 	// memberLocked means that its first step has met a pessimistic lock, which needs cluster version 7. The claims of
 	// that step take the place of the replies.
 	memberLocked memberState = 2
+	// memberUnchanged is memberTried for steps that have written nothing. It needs cluster version 7.
+	memberUnchanged memberState = 3
 )
 
 // ran reports whether a step of the member is part of the commit.
-func (r *memberReply) ran() bool { return r.state == memberTried && len(r.replies) > 0 }
+func (r *memberReply) ran() bool { return r.state != memberLocked && len(r.replies) > 0 }
 
 // message is the members that a node sends together. Nodes exchange it in the order of its fields.
 type message struct {
@@ -135,6 +137,9 @@ func (x *execution) share(ctx context.Context) (err error) {
 	}
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
 		x.stayContended(it.Met)
+	}
+	if m.reply.state == memberUnchanged {
+		x.turn.EndForRetry(0)
 	}
 	x.out = Outcome{Done: true, Reply: m.reply.replies}
 	if !x.job.ofSteps {
@@ -362,8 +367,12 @@ func (s *sharing) runMessage(ctx context.Context, t *tx, m *message, met bool) e
 
 // runMember runs the steps of a member, and completes its reply within room bytes.
 func (s *sharing) runMember(ctx context.Context, t *tx, b *member, room int) {
+	writes := t.steps.writes
 	replies, err := t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
 	b.reply.replies = replies
+	if t.steps.writes == writes && t.rules >= op.V7 {
+		b.reply.state = memberUnchanged
+	}
 	if claims := lockedNames(err); len(replies) == 0 && len(claims) > 0 {
 		if encoded := codec.Append(nil, &claims); len(encoded) <= room {
 			b.reply.state, b.reply.replies = memberLocked, encoded

@@ -93,6 +93,10 @@ var rivals = []rival{
 	{"optimistic", 1, func(s session) bool { return s.do("BEGIN | INCR {c}own | INCR a | COMMIT").Err() == "" }},
 	{"watch in a partition", 1, func(s session) bool { return len(s.do("WATCH a | MULTI | INCR a | EXEC").Parts) > 0 }},
 	{"watch", 1, func(s session) bool { return len(s.do("WATCH a | MULTI | INCR c | INCR a | EXEC").Parts) > 0 }},
+	{"conditional script", 1, func(s session) bool {
+		const script = "if(redis.call('GET',KEYS[2])==ARGV[1])then(redis.call)('INCR',KEYS[1]);return(redis.call('INCR',KEYS[2]))end"
+		return s.do("EVAL %s 2 c a %d", script, s.number("a")).Text != ""
+	}},
 	{"compare and set", 1, func(s session) bool {
 		old := s.number("a")
 		return s.do("SET a %d IFEQ %d", old+1, old).Text == "OK"
@@ -179,6 +183,9 @@ func TestPessimisticTransactionsAndWritersTakeTurns(t *testing.T) {
 		// These share commits. Conditional writes are left out, because any busy writer starves them.
 		conditional := slices.IndexFunc(rivals, func(r rival) bool { return r.name == "optimistic" })
 		check(0, rivals[:conditional]...)
+		script := rivals[slices.IndexFunc(rivals, func(r rival) bool { return r.name == "conditional script" })]
+		neighbour := unconditional("neighbour", 0, "MULTI | INCR c | INCR {b}free | EXEC")
+		check(0, script, neighbour, neighbour, neighbour)
 		if conflicts, _ := w.compete(1, rivals...); len(conflicts) > 0 {
 			t.Errorf("beside all rivals: %q", conflicts)
 		}

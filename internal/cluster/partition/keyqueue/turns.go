@@ -26,6 +26,8 @@ type turn struct {
 	keys   []string // by lockKey
 	after  op.TxnID // as in op.WriterTurn
 	expiry *time.Timer
+	// awaited is the last of the keys that the writer has found locked, or "".
+	awaited string
 }
 
 // RunTurn executes a WriterTurn operation, waiting for up to its WaitMilli.
@@ -78,6 +80,7 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, drop
 			a.drop(l.by)
 		case l.by.id > youngest:
 			youngest, dropped = l.by.id, l.by.whenDropped()
+			u.awaited = key
 		}
 	}
 	after := max(u.after, o.After, youngest)
@@ -136,8 +139,9 @@ func (a *PessimisticLocks) endTurn(u *turn) {
 func (a *PessimisticLocks) noteWrites(ops []op.Op) {
 	for i := 0; len(a.ending) > 0 && i < len(ops); i++ {
 		for n := range op.Claims(ops[i]) {
-			for u := range a.reserved[lockKey(n)] {
-				if a.ending[u.id] == u {
+			key := lockKey(n)
+			for u := range a.reserved[key] {
+				if a.ending[u.id] == u && (u.awaited == "" || u.awaited == key) {
 					u.expiry.Reset(0)
 				}
 			}
