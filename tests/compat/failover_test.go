@@ -162,6 +162,9 @@ func (c *sentinels) failMaster(fault string, clients *progress, inject func(mast
 		c.operate(master, "PARTITION LEADER ", id, " ", framework.Name(master))
 	}
 	clients.await(c.t, "before the "+fault)
+	if c.master() != master {
+		return c.failMaster(fault, clients, inject)
+	}
 	inject(master)
 	c.t.Logf("recovery after the %s:\n%s", fault, clients.await(c.t, "after the "+fault))
 	return master

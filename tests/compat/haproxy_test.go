@@ -24,7 +24,10 @@ func TestHAProxy(t *testing.T) {
 	longtest.Need(t, "haproxy")
 	nodes := startCluster(t, 3)
 	admin := scripttest.Dial(t, nodes[2].Listen)
-	for !t.Failed() && !strings.Contains(operate(t, admin, "INFO cluster"), "placement:complete") {
+	for began := time.Now(); !strings.Contains(operate(t, admin, "INFO cluster"), "placement:complete"); {
+		if t.Failed() || time.Since(began) > waitMax {
+			t.Fatal("the placement is not complete")
+		}
 		time.Sleep(10 * time.Millisecond)
 	}
 	balancer := startHAProxy(t, nodes)

@@ -49,8 +49,8 @@ func (s *scenario) beginTransfers(at interruption, pessimistic bool) (check func
 	}
 	first := start("first")
 	interrupted := s.caught(commands)
-	if at.executed {
-		s.until("the transfer has committed", func() bool { return !s.operator.do("GET", prefix+"to").Nil() })
+	if at.executed && !poll(patience/4, func() bool { return !s.operator.do("GET", prefix+"to").Nil() }) {
+		s.stalled("the intercepted COMMIT has failed")
 	}
 	calls := []*call{first, start("second"), start("third")}
 	return func() {

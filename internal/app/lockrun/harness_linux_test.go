@@ -18,6 +18,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // TestMain also runs the test binary as the programs of the tests' scripts.
@@ -105,6 +106,9 @@ type script struct {
 
 // newScript prepares a script.
 func newScript(t *testing.T, terminal bool, text string) *script {
+	if exec.Command("bash", "-c", "setsid -f true && timeout 60 true").Run() != nil {
+		longtest.Need(t, "bash", "setsid", "timeout")
+	}
 	dir := t.TempDir()
 	s := &script{T: t, cmd: exec.Command("bash", "-c", text)}
 	self, err := os.Executable()
