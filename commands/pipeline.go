@@ -56,6 +56,8 @@ func (s *Session) runAlone(x *execution, r command.Request) {
 	switch {
 	case s.inDoubt:
 		s.append(x, command.Request{Err: errAfterUncertain, Row: r.Row}, nil)
+	case s.Dismissed() && r.Row != nil && !reachesNoData(r.Row):
+		s.append(x, command.Request{Err: command.ErrorText(errCutOff), Row: r.Row}, nil)
 	case r.Block != nil:
 		s.block.perform(x, r, received)
 	default:
@@ -162,11 +164,13 @@ func (s *Session) flush(x *execution) {
 	}
 	b.x = x
 	s.tracking.remember(b.requests...)
-	for b.ran < len(b.ops) && !s.inDoubt {
+	for b.ran < len(b.ops) && !s.inDoubt && !s.Dismissed() {
 		s.runNext(x)
 	}
 	if s.inDoubt {
-		b.refuseRest()
+		b.refuseRest(errAfterUncertain)
+	} else if b.ran < len(b.ops) {
+		b.refuseRest(command.ErrorText(errCutOff))
 	}
 	s.replyBefore(x, len(b.requests), nil)
 	s.tracking.confirm(b.requests...)
@@ -189,6 +193,8 @@ func (s *Session) runNext(x *execution) {
 	}
 	out, asSteps := s.runFirst(s.Memory.Context(x.ctx, stopBytes), b.ops[b.ran:])
 	switch {
+	case len(out) == 0 && s.Dismissed():
+		return
 	case len(out) == 0:
 		s.runTransaction(x, b.at[b.ran])
 	case asSteps:
@@ -235,15 +241,15 @@ func (s *Session) recordReplied(x *execution) {
 }
 
 // refuseRest replaces the requests that have no reply yet with errors, unless they affect nothing.
-func (b *batch) refuseRest() {
+func (b *batch) refuseRest(refusal string) {
 	for i := b.replied; i < len(b.requests); i++ {
 		r := &b.requests[i]
 		if r.Err != "" || r.Effect == command.AffectsNothing {
 			continue
 		}
-		*r = command.Request{Err: errAfterUncertain, Row: r.Row}
+		*r = command.Request{Err: refusal, Row: r.Row}
 		if b.lines[i].queue != nil {
-			r.Err = discardedBecause(errAfterUncertain)
+			r.Err = discardedBecause(refusal)
 		}
 	}
 }

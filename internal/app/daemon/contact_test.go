@@ -124,3 +124,16 @@ func TestBoundLeasesSurviveAnOutageOfAllNodes(t *testing.T) {
 		}
 	})
 }
+
+// The scripts of a pipeline do not each wait for the request timeout.
+func TestCutOffNodeEndsARunningPipeline(t *testing.T) {
+	simulate(t, closingConfig(), 3, func(s *simulated) {
+		const script = "EVAL return(redis.call([[GET]],KEYS[1])) 1 k"
+		c := s.keep(0, script)
+		s.Net.Isolate(clustertest.Address(0))
+		time.Sleep(2 * time.Second)
+		fmt.Fprint(c, strings.Repeat(script+"\r\n", 3)+"KEYS *\r\n")
+		time.Sleep(7 * time.Second)
+		c.wantNext("CLUSTERDOWN", "CLUSTERDOWN", "CLUSTERDOWN", "CLUSTERDOWN", "EOF")
+	})
+}
