@@ -74,7 +74,8 @@ func fillValue(v []byte, rng *rand.Rand, key []byte) {
 	}
 }
 
-func newRand(worker int) *rand.Rand { return rand.New(rand.NewPCG(uint64(worker), 0x6b6168756e61)) }
+// newRand returns another sequence each time. If the rounds repeated their keys, a cache would serve a large store.
+func newRand(worker int) *rand.Rand { return rand.New(rand.NewPCG(uint64(worker), rand.Uint64())) }
 
 // pairs are the keys of a transaction worker: both of a pair with one hash tag, or in two slots far
 // apart.
