@@ -174,3 +174,18 @@ var (
 
 // What release 1.5.0 added.
 var _ = client.Options{GetPassword: func(context.Context) (string, error) { return "", nil }}
+
+// What release 1.6.0 added.
+var (
+	_ = client.TxnOptions{Pessimistic: true, Timeout: time.Second, ContinueOnError: true}
+
+	_ interface {
+		TxnWith(context.Context, client.TxnOptions, func(*client.Tx) error) error
+	} = (*client.Pool)(nil)
+
+	_ interface {
+		Start() int64
+		Set(context.Context, string, string, ...client.WriteOption) (int64, error)
+		Delete(context.Context, string, ...client.WriteOption) (bool, error)
+	} = (*client.Tx)(nil)
+)

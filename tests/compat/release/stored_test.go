@@ -168,7 +168,7 @@ func recordStoredData(t *testing.T, recorded string) {
 // recordKilled records the backups, stored.txt and the directory of a killed node.
 func recordKilled(t *testing.T, recorded string) {
 	dir, backups := t.TempDir(), t.TempDir()
-	s := start(t, dir, "--partitions", "2")
+	s := start(t, dir, "--partitions", "2", "--sentinel-listen", "127.0.0.1:0")
 	for _, command := range firstWrites {
 		s.must(command)
 	}
@@ -187,6 +187,7 @@ func recordKilled(t *testing.T, recorded string) {
 	for _, command := range secondWrites {
 		s.must(command)
 	}
+	writeInteractive(s)
 	s.must(fmt.Sprint("BACKUP TO ", filepath.Join(backups, "incremental"), " SINCE ", id))
 	replay(s, recorded+"stored.txt", false, true)
 	pack(t, backups, recorded+"backups.tgz")
