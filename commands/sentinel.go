@@ -11,7 +11,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/sentinel"
-	"kahuna/internal/op"
 	"kahuna/internal/redis/pubsub"
 	"kahuna/internal/redis/resp"
 )
@@ -67,7 +66,7 @@ func (s *Sentinel) rows() []command.Row {
 	return append(only(Rows(), "ping", "echo", "hello", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"),
 		client, command.CommandRow(),
 		command.Row{Name: "auth", Arity: -2, Parse: command.ParseOK},
-		command.Row{Name: "info", Arity: -1, MinVersion: op.V7, Parse: func(*command.Parser) command.Request { return s.withRecord(sentinelInfo) }},
+		command.Row{Name: "info", Arity: -1, Parse: func(*command.Parser) command.Request { return s.withRecord(sentinelInfo) }},
 		command.Row{Name: "role", Arity: 1, Parse: command.NoArgs(func(c *command.Call) { c.Reply(command.Array{"sentinel", []string{masterName}}) })},
 		command.Row{Name: "sentinel", Arity: -2, Sub: []command.Row{
 			s.query("get-master-addr-by-name", "name", "Return the host and port of the master.", masterAddr),
@@ -83,7 +82,7 @@ func (s *Sentinel) rows() []command.Row {
 
 // query returns the row of a subcommand that reads the record. With a syntax, it takes the master's name.
 func (s *Sentinel) query(name, syntax, summary string, reply func(*command.Call, *sentinel.Record) any) command.Row {
-	row := command.Row{Name: name, Arity: 2, Syntax: syntax, Summary: summary, MinVersion: op.V7}
+	row := command.Row{Name: name, Arity: 2, Syntax: syntax, Summary: summary}
 	if syntax != "" {
 		row.Arity++
 	}

@@ -19,11 +19,12 @@ const (
 	V5                       // release 1.4.0
 	V6                       // release 1.5.0
 	V7                       // release 1.6.0
+	V8                       // release 1.7.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V6
+	Oldest = V7
 	// Newest is the highest version that this build supports.
-	Newest = V7
+	Newest = V8
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

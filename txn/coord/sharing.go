@@ -60,10 +60,10 @@ type memberState byte
 const (
 	memberTried memberState = 0
 	memberAgain memberState = 1 // the commit had no room for it
-	// memberLocked means that its first step has met a pessimistic lock, which needs cluster version 7. The claims of
-	// that step take the place of the replies.
+	// memberLocked means that its first step has met a pessimistic lock. The claims of that step take the place of
+	// the replies.
 	memberLocked memberState = 2
-	// memberUnchanged is memberTried for steps that have written nothing. It needs cluster version 7.
+	// memberUnchanged is memberTried for steps that have written nothing.
 	memberUnchanged memberState = 3
 )
 
@@ -370,7 +370,7 @@ func (s *sharing) runMember(ctx context.Context, t *tx, b *member, room int) {
 	writes := t.steps.writes
 	replies, err := t.runSteps(ctx, s.execute.Load().steps(ctx, b.steps), room, false)
 	b.reply.replies = replies
-	if t.steps.writes == writes && t.rules >= op.V7 {
+	if t.steps.writes == writes {
 		b.reply.state = memberUnchanged
 	}
 	if claims := lockedNames(err); len(replies) == 0 && len(claims) > 0 {

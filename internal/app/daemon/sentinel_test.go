@@ -222,18 +222,3 @@ func TestDrainedNodeIsTheLastResort(t *testing.T) {
 		s.wantMaster(1, 1)
 	})
 }
-
-func TestSentinelWaitsForClusterVersion(t *testing.T) {
-	simulate(t, sentinelConfig(), 0, func(s *simulated) {
-		s.tune = func(_ int, c *node.Config) { c.VersionsBehind, c.ManualFinalize = 1, true }
-		s.start(0)
-		s.WaitReady(0)
-		time.Sleep(time.Second)
-		stored, err := s.Nodes[0].Meta().Local("sentinel")
-		if reply := s.askSentinel(0, askMaster); !strings.Contains(reply, "cluster version 7") || len(stored) > 0 || err != nil {
-			s.t.Errorf("got the reply %q and the entries %v, %v", reply, stored, err)
-		}
-		s.Finalize()
-		s.wantMaster(0, 0)
-	})
-}

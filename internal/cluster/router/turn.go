@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/chunk"
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/op"
 )
@@ -39,7 +38,7 @@ const (
 var errTurnInterrupted = fmt.Errorf("%w: the write was interrupted while it waited for a pessimistic transaction"+Unchanged, ErrTryAgain)
 
 // WritersWait reports whether pessimistic locks hold up other writers.
-func (r *Router) WritersWait() bool { return r.writerWait > 0 && r.version.Get() >= op.V7 }
+func (r *Router) WritersWait() bool { return r.writerWait > 0 }
 
 // NewTurn returns a Turn that has reserved nothing.
 func (r *Router) NewTurn() *Turn { return &Turn{r: r} }
@@ -51,11 +50,6 @@ func (u *Turn) Await(caller context.Context, names []op.Name) error {
 	ctx, cancel := context.WithCancel(r.ctx) // The limits on the client's reads do not apply.
 	defer cancel()
 	defer context.AfterFunc(caller, cancel)()
-	for r.version.Get() < op.V7 { // The leader that has refused the write knows that version already.
-		if !clock.Pause(ctx, BackoffMax) {
-			return errTurnInterrupted
-		}
-	}
 	u.End()
 	u.divide(names)
 	asked, left := time.Now(), r.writerWait-u.waited

@@ -9,31 +9,24 @@ import (
 	"kahuna/internal/op"
 )
 
-// A node of cluster version 6 cannot ask for a turn, so no leader may refuse its writes.
-func TestWritersWaitFromVersion7(t *testing.T) {
+// The time for which a writer waits covers all the locks that it meets.
+func TestWriterWaitsOnceForSeveralLocks(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 1, 1, op.V6)
+		c := clustertest.StartAt(t, dir, 1, 1, op.Newest)
 		defer c.Close()
 		r, keys := c.Nodes[0].Router(), [][]byte{[]byte("a"), []byte("b")}
-		writeLocked := func(txn op.TxnID) time.Duration {
-			for i, key := range keys {
-				r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: txn + op.TxnID(i), Names: []op.Name{op.Key(key)}, TTLMilli: 60_000}})
-			}
-			began := time.Now()
-			for _, out := range r.Do(t.Context(), []op.Op{&op.Set{Key: keys[0]}, &op.Set{Key: keys[1]}}) {
-				if !out.Succeeded() {
-					t.Errorf("%+v", out)
-				}
-			}
-			return time.Since(began).Round(time.Second / 2)
+		for i, key := range keys {
+			r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: 10 + op.TxnID(i), Names: []op.Name{op.Key(key)}, TTLMilli: 60_000}})
 		}
-		if took := writeLocked(20); took != 0 {
-			t.Errorf("at version 6, the writes took %v", took)
+		began := time.Now()
+		for _, out := range r.Do(t.Context(), []op.Op{&op.Set{Key: keys[0]}, &op.Set{Key: keys[1]}}) {
+			if !out.Succeeded() {
+				t.Errorf("%+v", out)
+			}
 		}
-		c.Finalize()
-		if took := writeLocked(10); took != time.Second {
-			t.Errorf("at version 7, the writes took %v", took)
+		if took := time.Since(began).Round(time.Second / 2); took != time.Second {
+			t.Errorf("the writes took %v", took)
 		}
 	})
 }

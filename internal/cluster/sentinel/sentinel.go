@@ -21,7 +21,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/status/nodestatus"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
@@ -123,7 +122,7 @@ func (s *Service) Run(ctx context.Context) {
 // step makes at most one change to the record.
 func (s *Service) step(ctx context.Context) error {
 	d := &s.deps
-	if d.Router.Version().Get() < op.V7 || !d.Serving() {
+	if !d.Serving() {
 		s.current.Store(nil)
 		return nil
 	}

@@ -22,12 +22,12 @@ import (
 //
 //   - Every member has responded as this build.
 //   - A member that runs this build has opened its replicas, which proves the same.
-//   - A member that runs release 1.5.0 has reached op.Oldest. The cluster was then finalized while
+//   - A member that runs release 1.6.0 has reached op.Oldest. The cluster was then finalized while
 //     this node was down.
 //
 // The node then pins its directory, and marks its entries with op.Oldest from the start. Only old
 // entries are applied by older rules. A member that is rolled back before it has pinned its own
-// directory either runs release 1.5.0, which can apply the new entries, or receives none of them,
+// directory either runs release 1.6.0, which can apply the new entries, or receives none of them,
 // because the transport refuses it.
 
 // refusal returns membership.ErrOldCluster for a node that runs an older release.
@@ -39,7 +39,7 @@ func refusal(node, release string) error {
 
 // previousRelease introduced op.Oldest. The transport cannot tell whether its cluster has reached that
 // version.
-const previousRelease = "1.5.0"
+const previousRelease = "1.6.0"
 
 // Late copy: it reads, and records the sender's address only if the sender still answers there.
 var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)

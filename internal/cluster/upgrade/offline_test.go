@@ -137,7 +137,7 @@ type oldPeers struct {
 func (n oldPeers) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	switch {
 	case addr == n.LocalAddr():
-	case n.release != "1.5.0":
+	case n.release != "1.6.0":
 		return nil, errors.Join(raftgroup.ErrUnreachable, transport.ErrOldRelease{Release: n.release})
 	case rpc.Kind(request[0]) == rpc.UpgradeRoster:
 		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null,"Oldest":3}`), nil
@@ -150,7 +150,7 @@ func (c *cluster) besideRelease(release string) {
 }
 
 func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
-	for _, release := range []string{"1.4.0", "1.5.0"} {
+	for _, release := range []string{"1.5.0", "1.6.0"} {
 		onOldCluster(t, func(t *testing.T, c *cluster) {
 			c.Stop(2)
 			c.besideRelease(release)
@@ -164,13 +164,13 @@ func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
 	}
 }
 
-// Release 1.5.0 finalized, and node 2 stopped before it learned of that.
+// Release 1.6.0 finalized, and node 2 stopped before it learned of that.
 func TestOldClusterThatOthersHaveLeft(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Stop(2)
 		c.setVersion(t, op.Oldest)
 		c.Version = op.Oldest
-		c.besideRelease("1.5.0")
+		c.besideRelease("1.6.0")
 		c.Open(2)
 		c.expectUpgraded(t, op.Oldest, 2)
 	})
@@ -180,11 +180,11 @@ func TestNewNodeDoesNotJoinAnOldCluster(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Open(3)
 		time.Sleep(30 * time.Second)
-		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 6") {
-			t.Errorf("beside release 1.5.0, Ready returned %v", err)
+		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 7") {
+			t.Errorf("beside release 1.6.0, Ready returned %v", err)
 		}
 		c.Stop(3)
-		c.besideRelease("1.4.0")
+		c.besideRelease("1.5.0")
 		fatal := c.Expect(3)
 		c.Open(3)
 		if err := <-fatal; !errors.Is(err, membership.ErrOldCluster) {

@@ -39,18 +39,11 @@ func newServer(service *Service) *server {
 	s := &server{Service: service}
 	s.sessions = longpoll.NewServer(sessionTTL, open, (*session).close)
 	lockMethod.Handle(deps.Endpoint, s.handleLock)
-	waitV6Method.Handle(deps.Endpoint, redirectWait)
 	leaveMethod.Handle(deps.Endpoint, s.handleLeave)
 	updateMethod.Handle(deps.Endpoint, s.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.handlePoll)
 	keysMethod.Handle(deps.Endpoint, s.keys.answer)
 	return s
-}
-
-// redirectWait makes a node of release 1.5.0 repeat its wait through its subscription. After an error, that node
-// would also forget who leads the partition.
-func redirectWait(context.Context, rpc.Raw) (rpc.Raw, error) {
-	return router.EncodeResponse(nil, []op.Result{{Status: op.Again}}, nil), nil
 }
 
 // withTimeout returns the context of a wait. Cancelling it with the cause context.DeadlineExceeded

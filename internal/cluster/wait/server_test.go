@@ -91,21 +91,6 @@ func TestRequestsThatArriveLate(t *testing.T) {
 	})
 }
 
-// Release 1.5.0 continues through its subscription after op.Again.
-func TestWaitOfTheLastReleaseIsRedirected(t *testing.T) {
-	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		net := rpctest.NewNetwork("old", "new")
-		defer New(t.Context(), "new", Deps{Endpoint: net.Start("new").Endpoint}).server.sessions.Close()
-		response, err := waitV6Method.Call(t.Context(), net.Start("old").Endpoint, "new", rpc.Raw("\x03\x88\x27\x00\x03\x01k\x01a\xac\x02"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if res, err := l.s.decodeResult(3, "new", response); err != nil || res.Status != op.Again {
-			t.Errorf("the wait ended with %+v, %v", res, err)
-		}
-	})
-}
-
 // A cancellation ends a wait like a timeout, so that the client learns of a grant in flight.
 func TestCancellationsReachTheirWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

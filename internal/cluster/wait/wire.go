@@ -20,9 +20,6 @@ var (
 	// Late copy: it has a request ID, which the sender cancels in the log if it gets no response. A call that the
 	// leader answers without proposing it leaves no record there, so it also runs once.
 	lockMethod = rpc.NewMethod[lockRequest, rpc.Raw](rpc.WaitLock).Once()
-	// waitV6Method is the first attempt of a wait for a key in release 1.5.0. It is needed while op.Oldest is op.V6.
-	// Late copy: it has no effect.
-	waitV6Method = rpc.NewMethod[rpc.Raw, rpc.Raw](rpc.Wait)
 	// Late copy: it can take the position from a waiter between two calls, which then enters again.
 	leaveMethod = rpc.NewMethod[leaveRequest, rpc.Empty](rpc.WaitLeave)
 	// Late copy: it names a session, which ignores the waiters that it has seen. A first update opens a session

@@ -5,7 +5,7 @@ import "kahuna/raftgroup"
 // Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
 // raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
 // number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85,
-// releases up to 1.4.0 used 0x55, and releases up to 1.5.0 used 0x53.
+// releases up to 1.4.0 used 0x55, and releases up to 1.5.0 used 0x53 and 0x80.
 type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
@@ -78,7 +78,6 @@ const (
 
 	// The transport limits calls from raftgroup.KindWait upward separately, because they block.
 
-	Wait        = Kind(raftgroup.KindWait)      // Redirect a waiter of release 1.5.0 to its subscription (wait).
 	WaitPoll    = Kind(raftgroup.KindWait + 1)  // Wait for a subscription's results (wait).
 	WaitAdmit   = Kind(0x82)                    // Admit a blocking command, or read its keys (wait).
 	RunAtLeader = Kind(raftgroup.KindWait + 8)  // Run a transaction under a latch at the leader (router).

@@ -52,30 +52,30 @@ func testUpgradeOfAllNodesAtOnce(t *testing.T, release string) {
 		nodes[i%3].await(fmt.Sprint("value", i), "HGET", fmt.Sprint("hash", i), "field")
 	}
 	nodes[1].await("alice", "LOCKINFO", "held")
-	nodes[2].await("cluster_version:6", "INFO", "cluster") // The nodes have upgrade-finalize set to manual.
+	nodes[2].await("cluster_version:7", "INFO", "cluster") // The nodes have upgrade-finalize set to manual.
 	nodes[2].await("", "XADD", "stream", "*", "field", "value")
 	nodes[0].await("OK", "NODE", "FINALIZE")
-	nodes[1].await("cluster_version:7", "INFO", "cluster")
+	nodes[1].await("cluster_version:8", "INFO", "cluster")
 	for _, violation := range compareReplicas(t, nodes) {
 		t.Error(violation)
 	}
 }
 
-// The previous release also serves at version 5. A rolling upgrade needs it to be finalized.
+// The previous release also serves at version 6. A rolling upgrade needs it to be finalized.
 func TestPreviousReleaseMustBeFinalized(t *testing.T) {
 	old, nodes := releasedBinary(t, previous), newMembers(t, 2)
-	nodes[0].run(releasedBinary(t, "1.4.0"))
-	nodes[0].await("OK", "SET", "written-by", "1.4.0")
+	nodes[0].run(releasedBinary(t, "1.5.0"))
+	nodes[0].await("OK", "SET", "written-by", "1.5.0")
 	for _, m := range nodes {
 		m.manual = true
 		m.run(old)
 	}
-	nodes[1].await("cluster_version:5", "INFO", "cluster")
+	nodes[1].await("cluster_version:6", "INFO", "cluster")
 	nodes[1].expectRefusalBeside(previous)
 	nodes[1].run(old)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	nodes[1].run(binary)
-	nodes[1].await("1.4.0", "GET", "written-by")
+	nodes[1].await("1.5.0", "GET", "written-by")
 }
 
 // expectRefusalBeside starts the current build, and checks that it exits because of another node's release.

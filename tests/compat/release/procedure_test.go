@@ -38,6 +38,6 @@ func TestUpgradeProcedure(t *testing.T) {
 		m.await("the release", "GET", "written-by")
 	}
 	for _, m := range nodes {
-		m.await("cluster_version:7", "INFO", "cluster")
+		m.await("cluster_version:8", "INFO", "cluster")
 	}
 }

@@ -136,7 +136,7 @@ func TestRollingUpgrade(t *testing.T) {
 	nodes, late := all[:3], all[3]
 	nodes[0].run(old)
 	nodes[1].run(old)
-	nodes[2].run(binary) // A new node of this build joins at version 6, and can go back.
+	nodes[2].run(binary) // A new node of this build joins at version 7, and can go back.
 	nodes[0].await("placement:complete", "INFO", "cluster")
 
 	w := workload.New("u.", 1)
@@ -172,14 +172,14 @@ func TestRollingUpgrade(t *testing.T) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:6", "INFO", "cluster")
+	nodes[1].await("cluster_version:7", "INFO", "cluster")
 	install(nodes[2], old)
 	nodes[0].await(previous, "NODE", "INFO", "n2")
 	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+previous, "NODE", "FINALIZE")
 	install(nodes[2], binary)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:7", "INFO", "cluster")
+		m.await("cluster_version:8", "INFO", "cluster")
 	}
 	progress(nodes[0])
 
@@ -190,7 +190,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	install(nodes[1], binary)
 	await(t, func() error {
-		if want := "the cluster is at version 7"; !strings.Contains(late.log(), want) {
+		if want := "the cluster is at version 8"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
 		}
 		return nil

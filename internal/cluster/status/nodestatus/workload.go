@@ -16,7 +16,7 @@ import (
 // Late copy: it only reads.
 var workloadRPC = rpc.NewMethod[workloadRequest, placement.Workload](rpc.NodeWorkload)
 
-// workloadRequest always asks for the Pressure, which release 1.5.0 would otherwise leave out.
+// workloadRequest has a field that receivers ignore, because release 1.6.0 sends it.
 type workloadRequest struct {
 	withPressure bool `codec:"omitempty"`
 }
