@@ -135,6 +135,8 @@ func (sb *sessionBlock) cancel(why error) bool {
 // Resume writes the reply of the blocked command and serves the rest of its pipeline. See
 // server.Session.
 func (s *Session) Resume(ctx context.Context, w *resp.Writer) bool {
+	s.serving.Store(true)
+	defer s.serving.Store(false)
 	b := s.block.suspended
 	s.block.suspended = nil
 	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args}

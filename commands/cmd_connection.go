@@ -35,6 +35,7 @@ type helloOptions struct {
 	auth, named bool
 	user, name  string
 	password    []byte
+	replyTime   bool
 }
 
 func parseHello(p *command.Parser) command.Request {
@@ -51,6 +52,8 @@ func parseHello(p *command.Parser) command.Request {
 			a.auth, a.user, a.password = true, string(p.Next()), p.Next()
 		case len(p.Args) > 1 && p.Is("SETNAME"):
 			a.named, a.name = true, takeClientName(p)
+		case p.Is("REPLYTIME"):
+			a.replyTime = true
 		default:
 			p.Fail("ERR Syntax error in HELLO option '" + command.QuoteArg(p.Next(), 128) + "'")
 		}
@@ -78,8 +81,12 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	if a.named {
 		s.info.setName(a.name)
 	}
-	c.Reply(command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
-		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}})
+	reply := command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
+		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}}
+	if a.replyTime {
+		reply = append(reply, s.replyTimeFields()...)
+	}
+	c.Reply(reply)
 	return nil
 }
 
@@ -90,8 +97,9 @@ func connectionRows() []command.Row {
 			Summary: "Return PONG, or the message if one is given."},
 		{Name: "echo", Arity: 2, Flags: "loading stale fast", Syntax: "message", Since: "1.0.0", Parse: parseEcho,
 			Summary: "Return the message."},
-		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname]]", Since: "6.0.0",
-			Parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information."},
+		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname] [REPLYTIME]]", Since: "6.0.0",
+			Parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information. " +
+				"REPLYTIME adds estimates of how long a reply takes."},
 		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Parse: parseAuth,
 			Summary: "Authenticate this connection."},
 		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Parse: data.ParseSelect,

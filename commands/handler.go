@@ -42,6 +42,8 @@ type Options struct {
 	Cursors  *cursor.Table
 	// ClockAhead is command.Env.ClockAhead.
 	ClockAhead func() (ahead time.Duration, wall time.Time)
+	// ReplyTimes, unless it is nil, returns the current estimates for HELLO.
+	ReplyTimes func() ReplyTimes
 	// Share changes a shared setting on all nodes, including this one; see Tunable.
 	Share func(ctx context.Context, name, value string) error
 	// Follow reports key changes on all nodes to l until stop is called. CLIENT TRACKING uses it.
@@ -80,6 +82,7 @@ type Handler struct {
 	events   notifications
 	pause    pause
 
+	replyTimes func() ReplyTimes
 	usersCheck usersCheck
 	cutOff     atomic.Bool // see SetCutOff
 	sentinel   bool        // the handler is that of a Sentinel
@@ -99,7 +102,7 @@ func newHandler(o Options, rows []command.Row) *Handler {
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(rows), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,
-		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout), log: o.Logger,
+		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout), log: o.Logger, replyTimes: o.ReplyTimes,
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })

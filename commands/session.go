@@ -41,6 +41,7 @@ type Session struct {
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
 	killed          atomic.Bool // another goroutine has closed the connection
+	serving         atomic.Bool // Serve or Resume is running
 }
 
 // execution is the state of one call of Serve or Resume.
@@ -68,6 +69,8 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 	w.OnError(s.onError)
 	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
+	s.serving.Store(true)
+	defer s.serving.Store(false)
 	s.drainPushes() // A client may send PING to learn of all earlier invalidations.
 	keep := s.serve(x, cmds)
 	x.args = nil // An idle session must not keep its last command in memory.

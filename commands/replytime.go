@@ -1,0 +1,67 @@
+package commands
+
+import (
+	"time"
+
+	"kahuna/commands/command"
+)
+
+// ReplyTimes estimates how long a command takes, apart from the time for which it asks to block. A client whose
+// reply is overdue reads them on another connection, to tell a silent connection from a slow cluster.
+type ReplyTimes struct {
+	// Usual is the time for a command that meets no failure and little contention.
+	Usual time.Duration
+	// Longest is the time after which the node's timeouts have ended a command.
+	Longest time.Duration
+}
+
+// timeoutsPerMemoryWait is the number of request timeouts for which a command can wait for memory.
+const timeoutsPerMemoryWait = 5
+
+// replyTimeFields returns the fields that the option REPLYTIME adds to the reply to HELLO.
+//
+// The estimates do not cover every delay, such as a long script or CLIENT PAUSE. Any running command of the user may be
+// the one that the client waits for, so both times are at least twice the delay of each.
+func (s *Session) replyTimeFields() command.Map {
+	if s.h.replyTimes == nil {
+		return nil
+	}
+	times := s.h.replyTimes()
+	if s.Memory.Account.UnderPressure() {
+		times.Longest *= timeoutsPerMemoryWait
+		times.Usual = times.Longest
+	}
+	times.Usual = max(times.Usual, 2*s.longestDelayOfUser())
+	times.Longest = max(times.Longest, times.Usual)
+	return command.Map{{"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()}}
+}
+
+// longestDelayOfUser returns the longest replyDelay among the sessions of this session's user.
+func (s *Session) longestDelayOfUser() (longest time.Duration) {
+	user := s.auth.entry.Load()
+	now := s.h.Now()
+	s.h.clients.mu.Lock()
+	defer s.h.clients.mu.Unlock()
+	for _, other := range s.h.clients.byID {
+		if other.auth.entry.Load() == user {
+			longest = max(longest, other.replyDelay(now))
+		}
+	}
+	return longest
+}
+
+// replyDelay returns how long the client has waited for a reply that is due, or 0. It ignores administrative commands,
+// which can run for hours. Any goroutine may call it.
+func (s *Session) replyDelay(now time.Time) time.Duration {
+	if row := s.info.command.Load(); row != nil && row.Has("admin") {
+		return 0
+	}
+	blocked := s.block.blocked.Load()
+	if blocked != nil && !s.h.pause.on.Load() {
+		return max(time.Since(blocked.ctx.deadline), 0)
+	}
+	if blocked == nil && !s.serving.Load() {
+		return 0
+	}
+	return now.Sub(time.UnixMilli(s.info.seen.Load()))
+}
