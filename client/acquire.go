@@ -52,7 +52,7 @@ func (h *claim) scope() context.Context {
 	return h.pool.open
 }
 
-// patience returns the time for the reply to a request for all locks. A lease or a second lock can be in another
+// patience returns the longest time for the reply to a request for all locks. A lease or a second lock can be in another
 // partition, and the request then takes several writes.
 func (h *claim) patience() time.Duration {
 	if h.lock.Lease != nil || len(h.lock.Names) > 1 {
@@ -157,6 +157,7 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 		policy.Attempt, policy.Unreachable = 0, 0 // The context bounds the wait, and a server has responded before.
 	}
 	w := h.newWait(name, until)
+	var overdue error // of a request that was unanswered at the end of the wait
 	err = h.pool.try(bounded, name, policy, func(attempt context.Context, c *Client) error {
 		if err := h.pool.probe(attempt, c); err != nil {
 			return err
@@ -177,14 +178,21 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 		if err == nil && len(held) == 0 {
 			h.pool.reserve(c)
 		}
+		if w.overdue && broken(err) && time.Until(until) <= 0 {
+			overdue = err
+		}
 		return err
 	})
+	_, unreached := errors.AsType[*UnreachableError](err)
+	if overdue != nil && unreached && h.lock.Wait > 0 { // Its repetition was not sent, so its outcome is still unknown.
+		err = overdue
+	}
 	return held, err
 }
 
 // newWait returns the wait for one lock. Its grant is a transaction if the lease is in another partition.
 func (h *claim) newWait(name string, until time.Time) *wait {
-	w := &wait{clock: h.pool.clock, until: until, slack: waitSlack, onLease: h.lock.Lease != nil}
+	w := &wait{pool: h.pool, until: until, slack: waitSlack, onLease: h.lock.Lease != nil}
 	if w.onLease && h.lock.Lease.near != name {
 		w.slack = writePatience
 	}
@@ -266,6 +274,8 @@ func (h *claim) lockAll(ctx context.Context, c *Client, replace bool) (held []st
 		}
 	}
 	sent := h.pool.clock.now()
+	ctx, stop := h.pool.whileReceiving(ctx, c, patience{most: writePatience})
+	defer stop()
 	results, err := c.transact(ctx, commands)
 	for i, r := range results {
 		if r.Err() == nil {

@@ -9,7 +9,7 @@ import (
 // A frozen server or a load balancer that has dropped a connection leaves the socket open, so only the absence of
 // replies reveals it. The pool has two ways to notice that:
 //
-//   - If it knows how long a request takes, it leaves a connection that stays silent for longer (doPatiently).
+//   - If it knows or can ask how long a request takes, it leaves a connection that stays silent for longer (doPatiently).
 //   - Otherwise it sends PING on another connection (whileAlive). Behind a load balancer, that may reach another node.
 //
 // The second also lets the pool leave a frozen leader as soon as the cluster has replaced it.
@@ -24,11 +24,9 @@ const (
 
 	// repeatPatience is the silence after which a request is repeated if that is safe.
 	repeatPatience = aliveInterval + callTimeout
-	// writePatience is the silence after which the outcome of a write is unknown. A transaction across partitions
+	// writePatience is the longest silence before the outcome of a write is unknown. A transaction across partitions
 	// may take 25 s on the slowest healthy disks, and a server that lacks memory takes as long to refuse a write.
 	writePatience = 30 * time.Second
-	// slowBytesPerSecond is the speed of the slowest link, for the time that sending a request takes.
-	slowBytesPerSecond = 100_000
 )
 
 // errSilent aborts a request at an unresponsive server.
@@ -68,30 +66,6 @@ func withoutEffect(err error) error {
 	return err
 }
 
-// doPatiently is Do on a connected Client, but fails if nothing arrives for the given time.
-func (c *Client) doPatiently(ctx context.Context, patience time.Duration, args ...string) (Reply, error) {
-	for _, a := range args {
-		patience += time.Duration(len(a)/slowBytesPerSecond) * time.Second
-	}
-	ctx, stop := c.whileReceiving(ctx, patience)
-	defer stop()
-	return c.Do(ctx, args...)
-}
-
-// whileReceiving returns a context that also ends when nothing arrives on the connection of c for the given time.
-func (c *Client) whileReceiving(ctx context.Context, patience time.Duration) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	silence := time.AfterFunc(patience, func() { cancel(errSilent) })
-	c.conn.received = func() { silence.Reset(patience) }
-	return ctx, func() {
-		if c.conn != nil {
-			c.conn.received = nil
-		}
-		silence.Stop()
-		cancel(nil)
-	}
-}
-
 // doWhileAlive is Do on a connected Client for a request that may take any time.
 func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Reply, error) {
 	ctx, stop := p.whileAlive(ctx, c.next)
@@ -101,13 +75,17 @@ func (p *Pool) doWhileAlive(ctx context.Context, c *Client, args ...string) (Rep
 
 // doBounded is Do on a connected Client for a request that blocks for at most one slice of a wait.
 func (p *Pool) doBounded(ctx context.Context, c *Client, repeatable bool, args ...string) (Reply, error) {
-	patience := writePatience
 	if repeatable {
-		patience = repeatPatience
+		return p.doMonitored(ctx, c, patience{least: repeatPatience, most: repeatPatience}, args...)
 	}
-	ctx, stop := p.monitor(ctx, c.next, patience)
+	return p.doMonitored(ctx, c, patience{most: writePatience}, args...)
+}
+
+// doMonitored is doPatiently, but also leaves a frozen server.
+func (p *Pool) doMonitored(ctx context.Context, c *Client, pt patience, args ...string) (Reply, error) {
+	ctx, stop := p.monitor(ctx, c.next, pt.most)
 	defer stop()
-	return c.doPatiently(ctx, patience, args...)
+	return p.doPatiently(ctx, c, pt, args...)
 }
 
 // monitor is whileAlive if that finds a frozen server sooner than the request's own patience, and otherwise whileLeading.
@@ -180,10 +158,15 @@ func (p *Pool) leaveCheck(check *livenessCheck) {
 	check.left = time.Now()
 }
 
-func (p *Pool) runCheck(addr int, r role) {
+// newClientAt returns a Client outside the pool, which uses only the address with an index.
+func (p *Pool) newClientAt(addr int) *Client {
 	o := p.o
 	o.Addrs = o.Addrs[addr : addr+1]
-	c := newClient(o, p.resolvers[addr:addr+1])
+	return newClient(o, p.resolvers[addr:addr+1])
+}
+
+func (p *Pool) runCheck(addr int, r role) {
+	c := p.newClientAt(addr)
 	defer c.Close()
 	for {
 		silent := p.isSilent(c, addr, r)

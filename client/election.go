@@ -108,6 +108,7 @@ func (l *Leadership) restoreKey(ctx context.Context, pause time.Duration) error 
 // time of a transaction, because a split can separate the key from the lease.
 func (l *Leadership) send(ctx context.Context, read bool, args ...string) (r Reply, err error) {
 	policy := Policy{Attempt: min(l.lease.ttl/3, callTimeout), Unreachable: reachTimeout, Repeatable: true}
+	pt := patience{most: writePatience, repeat: min(max(policy.Attempt, repeatRelease), repeatLock)}
 	err = l.e.pool.tryApart(ctx, l.e.name, policy, func(attempt context.Context, c *Client) (err error) {
 		if read {
 			r, err = c.Do(attempt, args...)
@@ -118,7 +119,8 @@ func (l *Leadership) send(ctx context.Context, read bool, args ...string) (r Rep
 		}
 		ctx, cancel := within(ctx, l.e.pool.open)
 		defer cancel()
-		r, err = l.e.pool.doBounded(ctx, c, false, args...)
+		r, err = l.e.pool.doMonitored(ctx, c, pt, args...)
+		pt.repeat = 0
 		return err
 	})
 	return r, err

@@ -14,6 +14,8 @@ const (
 	idleTimeout = 4 * time.Second
 	// idleTrusted is how long after its last reply a connection is used without a PING first.
 	idleTrusted = 500 * time.Millisecond
+	// pingOverdue is how long that PING may take before the pool tries a new connection to its only target.
+	pingOverdue = time.Second
 
 	// While dialsMax connections to an address are being opened, a request waits up to dialWait for one of them
 	// to finish or for a connection to become free. A burst of requests thus shares connections.
@@ -43,6 +45,30 @@ func (p *Pool) probe(ctx context.Context, c *Client) error {
 		case <-ctx.Done():
 		}
 	}
+	if c.conn != nil && time.Since(c.conn.replied) >= idleTrusted && c.targets() == 1 {
+		return p.probeIdle(ctx, c)
+	}
+	return c.probe(ctx)
+}
+
+// probeIdle is probe for an idle connection to the only target. It waits for a stalled server, but replaces the
+// connection if the server replies on a new one.
+func (p *Pool) probeIdle(ctx context.Context, c *Client) error {
+	addr := c.next
+	pinging, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(pingOverdue, func() {
+		e := p.askForEstimate(addr)
+		<-e.done
+		if e.replied && sleep(pinging, estimateLead) {
+			cancel(errSilent)
+		}
+	})
+	defer watchdog.Stop()
+	if err := c.probe(pinging); err == nil || context.Cause(pinging) != errSilent {
+		return err
+	}
+	p.failOver(addr, addr) // The other idle connections are probably silent too.
 	return c.probe(ctx)
 }
 

@@ -34,10 +34,11 @@ type Pool struct {
 	routes   routes
 	trimming *time.Timer // nil unless trimIdle is due
 	// These have one element for each address, which may be nil.
-	idle     [][]*Client
-	reserved []*conn // for renewals; nil while in use
-	overdue  []*conn // reserved connections whose replies are late
-	checks   []*livenessCheck
+	idle      [][]*Client
+	reserved  []*conn // for renewals; nil while in use
+	overdue   []*conn // reserved connections whose replies are late
+	checks    []*livenessCheck
+	estimates []*estimate
 }
 
 // NewPool returns a Pool that connects on first use.
@@ -46,6 +47,7 @@ func NewPool(o Options) *Pool {
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
 	p.overdue = make([]*conn, n)
+	p.estimates = make([]*estimate, n)
 	p.resolvers, p.clock = newResolvers(o), newClock()
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}

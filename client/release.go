@@ -25,12 +25,12 @@ type tryFunc func(context.Context, string, Policy, func(context.Context, *Client
 // release describes how an idempotent request that ends locks or a lease is sent.
 //
 // A release that is repeated while the server still works on it adds to the backlog that has delayed it. So only the
-// search for a server has a short timeout, and a server that responds gets the time of the slowest healthy cluster.
+// search for a server has a short timeout, and a server that responds gets the time that its cluster needs.
 type release struct {
 	try      tryFunc
 	name     string        // selects the server
 	search   time.Duration // to find a server that responds; each gets half of it
-	patience time.Duration // for a reply of that server
+	patience time.Duration // the most for a reply of that server
 }
 
 // release retries do until the search or ctx ends, even if the pool is closed. The search starts over once after
@@ -42,6 +42,7 @@ func (p *Pool) release(ctx context.Context, r release, do func(context.Context, 
 	timer := time.AfterFunc(r.search, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	restarted := false
+	pt := patience{most: r.patience, repeat: repeatRelease}
 	return r.try(searching, r.name, Policy{Attempt: r.search / 2, Repeatable: true}, func(attempt context.Context, c *Client) error {
 		if err := c.pingIfIdle(attempt); err != nil {
 			return err
@@ -49,10 +50,17 @@ func (p *Pool) release(ctx context.Context, r release, do func(context.Context, 
 		timer.Stop()
 		ctx, stopMonitor := p.monitor(ctx, c.next, r.patience)
 		defer stopMonitor()
-		ctx, stop := c.whileReceiving(ctx, r.patience)
+		ctx, stop := p.whileReceiving(ctx, c, pt)
 		defer stop()
+		due := time.Now().Add(callTimeout)
 		err := do(ctx, c)
-		if endOf(attempt) != nil && !restarted {
+		leftEarly := pt.repeat > 0 && errors.Is(context.Cause(ctx), errSilent) && time.Now().Before(due)
+		switch {
+		case leftEarly: // The server may only have stalled, so the search gets the rest of its time.
+			pt.repeat = 0
+			deadline = due.Add(r.search)
+		case endOf(attempt) != nil && !restarted:
+			pt.repeat = 0
 			restarted = true
 			deadline = time.Now().Add(r.search)
 		}

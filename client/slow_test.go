@@ -95,7 +95,7 @@ func TestSlowTransactionAcquiresSeveralLocks(t *testing.T) {
 func TestLeadershipOutlastsSlowWrites(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
 		f.serveLeases(func(call string) string {
-			if call != "PING" && call != "TIMESTAMP" {
+			if call != "PING" && call != "TIMESTAMP" && !strings.HasPrefix(call, "HELLO") {
 				f.stall(slowestWrite)
 			}
 			return ""
@@ -113,7 +113,7 @@ func TestLeadershipOutlastsSlowWrites(t *testing.T) {
 
 func TestWaitOnALeaseEndsAtASilentServer(t *testing.T) {
 	for want, fault := range map[time.Duration]func(*balancer){
-		(9 + 2) * time.Second:  (*balancer).freeze, // The release finds no server either.
+		(6 + 2) * time.Second:  (*balancer).freeze, // The release finds no server either.
 		(1 + 30) * time.Second: (*balancer).forget,
 	} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
@@ -155,7 +155,7 @@ func TestReleaseLeavesASilentServer(t *testing.T) {
 		{"TTL", true, time.Second, 2 * time.Second},
 		{"TTL", false, 0, 6 * time.Second},
 		{"lease", true, time.Second, 2 * time.Second},
-		{"lease", true, 0, (9 + 2) * time.Second},
+		{"lease", true, 0, (6 + 2) * time.Second},
 		{"election", false, 0, 30 * time.Second},
 	} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
@@ -201,7 +201,7 @@ func TestInterruptedAcquisitionLeavesASlowRelease(t *testing.T) {
 			f.slowDown("LOCK ", waitSlice)
 			time.AfterFunc(time.Millisecond, func() {
 				f.serveLeases(func(call string) string {
-					if call != "PING" {
+					if call != "PING" && !strings.HasPrefix(call, "HELLO") {
 						f.stall(slowestTransaction)
 					}
 					return ""

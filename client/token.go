@@ -98,8 +98,8 @@ func (h *claim) abandon(c *Client, names []string) {
 
 // lookUp reads the tokens of the owner's holds into h.replaces. A lock that it does not hold gets 0.
 func (h *claim) lookUp(ctx context.Context, c *Client, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, h.patience())
-	defer cancel()
+	ctx, stop := h.pool.whileReceiving(ctx, c, patience{most: h.patience()})
+	defer stop()
 	for _, name := range names {
 		info, err := c.Do(ctx, h.infoCommand(name, true)...)
 		if unsupported(err) {

@@ -12,18 +12,25 @@ import (
 // conflictPauseFirst is the first backoff after a conflict.
 const conflictPauseFirst = 2 * time.Millisecond
 
+// timeoutSlack is the time for the reply that reports the timeout of an attempt.
+const timeoutSlack = time.Second
+
 var errTxDone = errors.New("the transaction has ended; use a Tx only inside its function")
 
 // Tx is one attempt of a transaction. It reads one snapshot plus its own writes. It is not safe for
 // concurrent use.
 type Tx struct {
 	keyspace
-	pool   *Pool
-	o      TxnOptions
-	c      *Client
-	start  int64
-	failed error // why this attempt cannot commit
-	retry  bool  // another attempt may avoid that failure
+	pool  *Pool
+	o     TxnOptions
+	c     *Client
+	start int64
+	// began is the time of the reply to BEGIN.
+	began time.Time
+	// transfer is the time for the size of the commands so far, which the commit must replicate.
+	transfer time.Duration
+	failed   error // why this attempt cannot commit
+	retry    bool  // another attempt may avoid that failure
 	// rejected is the first error of a command after which the server would still commit the others.
 	rejected error
 }
@@ -86,7 +93,7 @@ func (p *Pool) attempt(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 	err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
 		r, err := p.doBounded(ctx, c, true, o.begin()...)
 		if err == nil {
-			tx.c, tx.start = c, r.Int
+			tx.c, tx.start, tx.began = c, r.Int, time.Now()
 			committing, result = tx.run(ctx, fn)
 		}
 		return err
@@ -121,13 +128,21 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 	}
 	committing = err == nil && tx.failed == nil
 	if committing {
-		_, err = tx.pool.doWhileAlive(ctx, tx.c, "COMMIT")
+		_, err = tx.exchange(ctx, "COMMIT")
 		ended = err == nil || conflict(err)
 	} else if tx.c.conn != nil && ctx.Err() == nil {
-		_, failed := tx.pool.doWhileAlive(ctx, tx.c, "ROLLBACK")
+		_, failed := tx.exchange(ctx, "ROLLBACK")
 		ended = failed == nil
 	}
 	return committing, err
+}
+
+// exchange sends a command on the connection of the transaction. A command may wait for a lock until the attempt
+// times out, so no estimate ends it before that.
+func (tx *Tx) exchange(ctx context.Context, args ...string) (Reply, error) {
+	pt := patience{most: Forever, least: tx.o.Timeout - time.Since(tx.began) + timeoutSlack, extra: tx.transfer}
+	tx.transfer += transferTime(args)
+	return tx.pool.doMonitored(ctx, tx.c, pt, args...)
 }
 
 func conflict(err error) bool {
@@ -194,7 +209,7 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, tx.reject(err)
 	}
-	r, err := tx.pool.doWhileAlive(ctx, tx.c, args...)
+	r, err := tx.exchange(ctx, args...)
 	if !aborted(err) && !Uncertain(err) {
 		return r, tx.reject(err)
 	}

@@ -17,10 +17,12 @@ const (
 // or a dropped connection behind a load balancer. The options WAITED and KEEP give them one place in the queue.
 // Release 1.3.0 lacks these options, but keeps the place of an owner that asks again at once.
 type wait struct {
-	clock *clock
+	pool  *Pool
 	until time.Time
 	began time.Time     // when the first request was sent, on the clock; zero before that
-	slack time.Duration // the time for a reply after the end of its slice
+	slack time.Duration // the longest time for a reply after the end of its slice
+	// overdue is set from an overdue reply until the next reply.
+	overdue bool
 	// onLease is set if an overdue reply may mean that a split has made every grant a transaction.
 	onLease bool
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
@@ -32,10 +34,10 @@ type wait struct {
 // the request for some options. run also returns the earliest time at which the TTL of a grant can have begun.
 func (w *wait) run(ctx context.Context, c *Client, command func(options []string) []string) (Reply, time.Time, error) {
 	for {
-		sent, left := w.clock.now(), time.Until(w.until)
+		sent, left := w.pool.clock.now(), time.Until(w.until)
 		slice := min(left, waitSlice)
 		if slice < time.Millisecond {
-			r, err := w.send(ctx, c, max(callTimeout, w.slack), command(nil))
+			r, err := w.send(ctx, c, 0, command(nil))
 			return r, sent, err
 		}
 		last := left < waitSlice+time.Millisecond
@@ -46,7 +48,7 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		if w.began.IsZero() {
 			w.began = sent
 		}
-		r, err := w.send(ctx, c, slice+w.slack, command(append([]string{"WAIT", millis(slice)}, place...)))
+		r, err := w.send(ctx, c, slice, command(append([]string{"WAIT", millis(slice)}, place...)))
 		switch {
 		case len(place) > 0 && !w.newerOption && serverErrorHas(err, "ERR syntax error"):
 			c.conn.plainWaits = true
@@ -63,16 +65,26 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 	}
 }
 
-// send sends one request. If its reply is overdue, the server may be waiting for a transaction, so the next request
-// gets the time for one.
-func (w *wait) send(ctx context.Context, c *Client, patience time.Duration, command []string) (Reply, error) {
+// send sends one request that blocks for a slice, which may be 0. If its reply is overdue, the server may be waiting
+// for a transaction, so the next request gets the time for one.
+func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command []string) (Reply, error) {
+	pt := patience{most: w.slack, extra: slice}
+	if slice == 0 {
+		pt.most = max(callTimeout, w.slack)
+	} else if !w.overdue {
+		pt.repeat = repeatLock
+	}
 	sent := time.Now()
-	r, err := c.doPatiently(ctx, patience, command...)
-	switch {
-	case broken(err) && time.Since(sent) >= waitSlack:
+	r, err := w.pool.doPatiently(ctx, c, pt, command...)
+	if broken(err) && time.Since(sent) >= min(slice+repeatLock, waitSlack) {
+		w.overdue = true
 		w.slack = writePatience
-	case err == nil && !w.onLease:
-		w.slack = waitSlack
+	}
+	if err == nil {
+		w.overdue = false
+		if !w.onLease {
+			w.slack = waitSlack
+		}
 	}
 	return r, err
 }

@@ -189,7 +189,7 @@ export class Connection {
    */
   async call(commands, timeoutMs, signal, replies) {
     const abort = () => this.close(new Error("the request was interrupted"));
-    const stopTimer = onTimeout(timeoutMs, () => this.#reject?.(new OverdueError(`no reply within ${Math.round(timeoutMs)} ms`)));
+    const stopTimer = onTimeout(timeoutMs, () => this.expire(timeoutMs));
     const unwatch = onAbort(signal, abort);
     try {
       if (signal.aborted) abort();
@@ -223,6 +223,15 @@ export class Connection {
       const reply = await call.then(convert, (error) => (isReply(error) ? error : Promise.reject(error)));
       replies.push(reply);
     }
+  }
+
+  /**
+   * Fails the current call with an OverdueError.
+   * @param {number} waitedMs
+   * @returns {void}
+   */
+  expire(waitedMs) {
+    this.#reject?.(new OverdueError(`no reply within ${Math.round(waitedMs)} ms`));
   }
 
   /**

@@ -45,7 +45,7 @@ export class Client extends Keys {
    * calls. A request is retried for timeoutMs, by default 10 s. label names this client in the owners of its
    * locks, unless a lock or election has its own.
    */
-  constructor(addresses = "127.0.0.1:6379", { timeoutMs = 10_000, label, ...options } = {}) {
+  constructor(addresses = "127.0.0.1:6379", { timeoutMs, label, ...options } = {}) {
     const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created));
     super(pool);
     this.#pool = pool;

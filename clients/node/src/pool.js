@@ -10,6 +10,7 @@ import { Resolver } from "./resolver.js";
 export const CALL_TIMEOUT_MS = 6000;
 /** A transaction across partitions takes up to 25 s on the slowest healthy disks. */
 export const TRANSACTION_TIMEOUT_MS = 30_000;
+const TIMEOUT_DEFAULT_MS = 10_000;
 /** The time to connect and get the reply to PING, if there is another address to try. */
 export const PROBE_TIMEOUT_MS = 2000;
 const OPENING_MAX = 4;
@@ -248,14 +249,16 @@ export class Pool {
 
   /**
    * @param {(string | import("ioredis").Redis)[]} addresses
-   * @param {number} timeoutMs
+   * @param {number | undefined} timeoutMs
    * @param {import("./connection.js").Settings} options
    * @param {(pool: Pool) => import("./renewer.js").Renewer} newRenewer
    */
   constructor(addresses, timeoutMs, options, newRenewer) {
     if (addresses.length === 0) throw new RangeError("the list of addresses is empty; give at least one HOST:PORT");
-    if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive number`);
-    this.timeoutMs = timeoutMs;
+    if (timeoutMs !== undefined && !(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive number`);
+    this.timeoutMs = timeoutMs ?? TIMEOUT_DEFAULT_MS;
+    /** Whether the program has chosen timeoutMs. */
+    this.hasTimeout = timeoutMs !== undefined;
     this.servers = addresses.map((address) => new Server(settingsFor(address, options)));
     this.renewer = newRenewer(this);
     /** A second renewer, so that checks share no batch and no sender with renewals. */

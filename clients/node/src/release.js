@@ -3,6 +3,7 @@
 import { now } from "./clock.js";
 import { UnavailableError, UncertainError } from "./errors.js";
 import { Lifetime, onAbort, onTimeout } from "./lifetime.js";
+import { REPEAT_RELEASE_MS } from "./patience.js";
 
 /** The bounds of the time that a release has to find a server. In between, the remaining lease applies. */
 export const RELEASE_MAX_MS = 2000;
@@ -17,7 +18,13 @@ export const RELEASE_MIN_MS = 200;
  * @param {number} replyMs
  * @returns {import("./request.js").Limits}
  */
-export const releaseLimits = (searchMs, replyMs) => ({ deadline: now() + searchMs, attemptMs: searchMs / 2, replyMs, extensionMs: searchMs });
+export const releaseLimits = (searchMs, replyMs) => ({
+  deadline: now() + searchMs,
+  attemptMs: searchMs / 2,
+  replyMs,
+  repeatMs: REPEAT_RELEASE_MS,
+  extensionMs: searchMs,
+});
 
 /**
  * Returns the lifetime of a release. It ends when the client is closed, but not before the timeout.

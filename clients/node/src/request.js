@@ -3,10 +3,12 @@
 import { now } from "./clock.js";
 import { isReply, OverdueError } from "./connection.js";
 import { CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
-import { Lifetime, sleep } from "./lifetime.js";
+import { Lifetime, onTimeout, sleep } from "./lifetime.js";
+import { CHECK_INTERVAL_MS, CHECK_LEAD_MS, limitMs, REPEAT_LOCK_MS } from "./patience.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS } from "./pool.js";
 
 /** @typedef {import("./connection.js").Arg} Arg */
+/** @typedef {import("./patience.js").Patience} Patience */
 
 /**
  * A request blocks for one slice at most. Only a reply on its own connection shows that this
@@ -21,8 +23,6 @@ export const LOCK_SLACK_MS = 5000;
 /** The time for the reply after a watch's slice. It doubles whenever it was not enough. */
 const WATCH_SLACK_MS = 3000;
 const WATCH_SLACK_MAX_MS = 24_000;
-/** It is longer than a slice, so that an idle waiter sends no PING. */
-const LIVENESS_INTERVAL_MS = 4000;
 /** The additional time that a server gives a large request. */
 const MS_PER_BYTE = 8000 / 2 ** 20;
 /** How long after its last reply a connection is used without a PING first. */
@@ -59,7 +59,7 @@ export function checkArg(arg) {
  * @param {Arg[]} args
  * @returns {number} the additional time for their size
  */
-const transferMs = (args) => args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, 0);
+export const transferMs = (args) => args.map(checkArg).reduce((ms, bytes) => ms + bytes * MS_PER_BYTE, 0);
 
 /**
  * Rejects a misspelled option, which would otherwise drop a condition or a time limit silently.
@@ -132,7 +132,8 @@ export const isUnsupported = (error) => error instanceof ServerError && UNSUPPOR
  * @property {number} [attemptMs] the time for one reply
  * @property {number} [replyMs] replaces that time, so that deadline and attemptMs bound only the search for a
  * server that responds. A write gets the time of a transaction. So does any command but a watch after an overdue
- * reply, because it may be waiting for a transaction.
+ * reply, because it may be waiting for a transaction. The estimates of the server can shorten these times.
+ * @property {number} [repeatMs] is Patience.repeatMs until a reply is overdue
  * @property {number} [extensionMs] the first attempt that fails slowly after it was sent moves the deadline to
  * this much later
  * @property {[keyword: string, until: number]} [wait] a blocking option, and until when the caller
@@ -166,6 +167,8 @@ export class Request {
   #began = now();
   /** Whether any server has replied since then, to any request. */
   #reached = false;
+  /** Whether a check has ended the last attempt before its longest time. */
+  #leftEarly = false;
   /**
    * The connection on which the request has begun a transaction.
    * @type {import("./connection.js").Connection | undefined}
@@ -226,13 +229,15 @@ export class Request {
    * @returns {Promise<any>}
    */
   async #retry(effect, args, limits, signal) {
-    const patience = now() + this.#pool.timeoutMs;
+    const reachBy = now() + this.#pool.timeoutMs;
     const { wait, newOptions = [], newestOption = [] } = limits;
-    let { deadline = patience, extensionMs = 0 } = limits;
+    let { deadline = reachBy, extensionMs = 0 } = limits;
     let replyMs = effect === "write" ? TRANSACTION_TIMEOUT_MS : limits.replyMs;
-    const attemptMs = (limits.attemptMs ?? CALL_TIMEOUT_MS) + transferMs([...args, ...newestOption]);
+    const sizeMs = transferMs([...args, ...newestOption]);
+    const attemptMs = (limits.attemptMs ?? CALL_TIMEOUT_MS) + sizeMs;
     const watches = wait?.[0] === "BLOCK";
     let slackMs = watches ? WATCH_SLACK_MS : LOCK_SLACK_MS;
+    let repeatMs = wait && !watches ? REPEAT_LOCK_MS : limits.repeatMs;
     /** @type {Error | undefined} */ let failure;
     /** @type {Error | undefined} */ let uncertain;
     for (let pause = PAUSE_FIRST_MS; !signal.aborted; pause = Math.min(2 * pause, PAUSE_MAX_MS, attemptMs / 2)) {
@@ -245,27 +250,35 @@ export class Request {
       let timeoutMs = blocks ? blockMs + slackMs : attemptMs;
       // Giving up early would make a write uncertain.
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
-      const [reply] = await this.attempt([command], effect, timeoutMs, signal, { replyMs: replyMs && replyMs + Math.max(blockMs, 0) });
+      if (wait && !blocks) repeatMs = undefined; // the deadline may leave no time for another attempt
+      const mostMs = replyMs ?? slackMs;
+      const leastMs = effect === "read" ? mostMs : CALL_TIMEOUT_MS; // a large reply may be on its way
+      const patience = replyMs || repeatMs ? { mostMs, leastMs, repeatMs, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
+      const [reply] = await this.attempt([command], effect, timeoutMs, signal, { patience });
       if (!(reply instanceof KahunaError)) return reply;
       if (newest.length + options.length > 0 && this.refusesOptions(newest[0] ?? args[0], reply)) continue;
       if (reply instanceof ServerError && uncertain) break; // the earlier attempt can still take effect
       if (!isTransient(reply)) throw reply;
       failure = reply;
       if (failure instanceof UncertainError && effect !== "read" && effect !== "begin") uncertain = failure;
-      const slow = this.dispatched && now() - began >= timeoutMs - 1;
+      const slow = this.#leftEarly || (this.dispatched && now() - began >= timeoutMs - 1);
       if (slow && failure instanceof UncertainError) {
         this.overdue = true;
         if (watches) slackMs = Math.min(2 * slackMs, WATCH_SLACK_MAX_MS);
         else replyMs ??= TRANSACTION_TIMEOUT_MS;
       }
-      if (slow && extensionMs > 0) {
+      const due = this.sent + CALL_TIMEOUT_MS;
+      if (extensionMs > 0 && repeatMs && this.#leftEarly && now() < due) {
+        deadline = due + extensionMs; // the server may only have stalled
+      } else if (slow && extensionMs > 0) {
         deadline = now() + extensionMs;
         extensionMs = 0;
       }
+      if (slow) repeatMs = undefined;
       if (signal.aborted) break;
       this.failOver();
       // A long wait must not hide a wrong address.
-      const left = (this.#reached || !wait ? deadline : Math.min(deadline, patience)) - now();
+      const left = (this.#reached || !wait ? deadline : Math.min(deadline, reachBy)) - now();
       if (left <= 0 || (uncertain && effect === "write")) break;
       // Jitter keeps the clients of a failed server from reconnecting all at once.
       await sleep(Math.min((pause * (1 + Math.random())) / 2, left), signal);
@@ -325,10 +338,11 @@ export class Request {
    * @param {Effect} effect
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
-   * @param {{urgent?: boolean, replyMs?: number}} [options] see Server.take and Limits
+   * @param {{urgent?: boolean, patience?: Patience}} [options] For urgent, see Server.take. With patience, timeoutMs
+   * bounds only the check of the connection.
    * @returns {Promise<any[]>} a reply or a KahunaError for each command
    */
-  async attempt(commands, effect, timeoutMs, signal, { urgent = false, replyMs } = {}) {
+  async attempt(commands, effect, timeoutMs, signal, { urgent = false, patience } = {}) {
     const { servers } = this.#pool;
     const server = servers[this.#index];
     let overdue = false;
@@ -336,6 +350,7 @@ export class Request {
     /** @type {Error | undefined} */ let failure;
     /** @type {import("./connection.js").Connection | undefined} */ let connection;
     this.dispatched = false;
+    this.#leftEarly = false;
     try {
       this.#pool.resolveOnce();
       if (server.resolver && (this.fresh || !server.hasSpare(this.#holder))) await server.resolver.resolve(timeoutMs, signal);
@@ -343,7 +358,7 @@ export class Request {
       connection = await server.take(this.#holder, probeMs, signal, urgent, this.fresh);
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
       // would be unknown. A single renewal has nothing to gain from that.
-      const trustedMs = this.#holder && commands.length === 1 && replyMs === undefined ? Infinity : IDLE_TRUSTED_MS;
+      const trustedMs = this.#holder && commands.length === 1 && patience === undefined ? Infinity : IDLE_TRUSTED_MS;
       if (this.#patient) {
         await awaitMajority(connection, timeoutMs, signal);
         server.answered(connection);
@@ -356,8 +371,8 @@ export class Request {
       this.dispatched = true;
       this.sent = now();
       this.firstSent = Math.min(this.firstSent, this.sent);
-      const callMs = replyMs ?? (this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs);
-      if (callMs >= TRANSACTION_TIMEOUT_MS) await this.#callWhileAlive(connection, commands, callMs, signal, replies);
+      const callMs = this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
+      if (patience) await this.#callWhileAlive(connection, commands, patience, signal, replies);
       else await connection.call(commands, callMs, signal, replies);
       server.answered(connection);
     } catch (caught) {
@@ -390,17 +405,17 @@ export class Request {
     const distance = servers.findIndex((_, i) => servers[(this.#index + i) % servers.length].recallOverdue());
     if (distance < 0) return results;
     this.failOver(distance);
-    return this.attempt(commands, effect, timeoutMs, signal, { urgent, replyMs });
+    return this.attempt(commands, effect, timeoutMs, signal, { urgent, patience });
   }
 
   /**
    * Sends a command of a transaction. It never repeats the command or replaces the connection, because the command
    * would then run outside the transaction.
    * @param {Arg[]} args
-   * @param {number} timeoutMs
+   * @param {Patience} patience
    * @returns {Promise<any>}
    */
-  async sendPinned(args, timeoutMs) {
+  async sendPinned(args, patience) {
     const server = this.#pool.servers[this.#index];
     const connection = this.#pinned;
     const { signal } = this.#scope;
@@ -409,7 +424,7 @@ export class Request {
     if (!connection) throw new UnavailableError("the connection of the transaction is closed; nothing was changed");
     /** @type {any[]} */ const replies = [];
     try {
-      await this.#callWhileAlive(connection, [args], timeoutMs, signal, replies);
+      await this.#callWhileAlive(connection, [args], patience, signal, replies);
       server.answered(connection);
       if (isReply(replies[0])) throw replies[0];
       return replies[0];
@@ -440,42 +455,66 @@ export class Request {
   }
 
   /**
-   * Makes a call that may take long, and gives it up early if the server is frozen.
+   * Makes a call that may take long. It gives the call up early if the server is frozen, or would have replied by now.
    * @param {import("./connection.js").Connection} connection
    * @param {Arg[][]} commands
-   * @param {number} timeoutMs
+   * @param {Patience} patience
    * @param {AbortSignal} signal
    * @param {any[]} replies
    * @returns {Promise<void>}
    */
-  async #callWhileAlive(connection, commands, timeoutMs, signal, replies) {
-    const call = new Lifetime(undefined, signal);
-    const extraMs = transferMs(commands.flat());
+  async #callWhileAlive(connection, commands, patience, signal, replies) {
+    const sent = now();
+    /** @type {Lifetime | undefined} */ let checks;
     const monitor = async () => {
-      for (let pause = extraMs + LIVENESS_INTERVAL_MS; await sleep(pause, call.signal); pause = LIVENESS_INTERVAL_MS) {
-        if (!(await this.#isAlive(call.signal))) call.end(new Error("the server stopped responding"));
-      }
+      checks = new Lifetime(undefined, signal);
+      await this.#awaitLimit(patience, sent, checks.signal);
+      if (checks.signal.aborted) return;
+      this.#leftEarly = true;
+      connection.expire(now() - sent);
     };
-    void monitor();
+    const leastMs = limitMs(patience, { usualMs: 0, longestMs: 0 });
+    const stopTimer = onTimeout(Math.min(leastMs - CHECK_LEAD_MS, transferMs(commands.flat()) + CHECK_INTERVAL_MS), monitor);
     try {
-      await connection.call(commands, extraMs + timeoutMs, call.signal, replies);
-    } catch (error) {
-      throw call.signal.reason ?? error;
+      await connection.call(commands, limitMs(patience), signal, replies);
     } finally {
-      call.end(null);
+      stopTimer();
+      checks?.end(null);
+    }
+  }
+
+  /**
+   * Checks the server until it is frozen, the time for a reply has passed, or the signal is aborted.
+   * @param {Patience} patience
+   * @param {number} sent
+   * @param {AbortSignal} signal
+   * @returns {Promise<void>}
+   */
+  async #awaitLimit(patience, sent, signal) {
+    for (let last = false; !last && !signal.aborted; ) {
+      const { alive, times } = await this.#checkServer(signal);
+      if (!alive) return;
+      const limit = limitMs(patience, times);
+      // The call has its own timer for the longest time, which allows for a blocked event loop.
+      const leftMs = limit < limitMs(patience) ? Math.max(sent + limit - now(), CHECK_LEAD_MS) : Infinity;
+      last = leftMs <= 2 * CHECK_LEAD_MS;
+      await sleep(last ? leftMs : Math.min(leftMs - CHECK_LEAD_MS, CHECK_INTERVAL_MS), signal);
     }
   }
 
   /**
    * @param {AbortSignal} signal
-   * @returns {Promise<boolean>} whether the server answers or promptly refuses a PING on another connection
+   * @returns {Promise<{alive: boolean, times?: import("./patience.js").ReplyTimes}>} whether the server answers or
+   * promptly refuses another connection, and its estimates
    */
-  async #isAlive(signal) {
+  async #checkServer(signal) {
     const check = new Request(this.#pool);
     check.#index = this.#index;
     check.fresh = true; // an idle connection may have been dropped
-    const [reply] = await check.attempt([["PING"]], "read", PROBE_TIMEOUT_MS, signal);
-    return !isTransient(reply) || now() - check.#began < PROBE_TIMEOUT_MS / 2;
+    const [reply] = await check.attempt([["HELLO", 2, "REPLYTIME"]], "read", PROBE_TIMEOUT_MS, signal);
+    const { "usual-reply-ms": usual, "longest-reply-ms": longest } = fields(Array.isArray(reply) ? reply : []);
+    if (longest !== undefined) return { alive: true, times: { usualMs: Number(usual), longestMs: Number(longest) } };
+    return { alive: !isTransient(reply) || now() - check.#began < PROBE_TIMEOUT_MS / 2 };
   }
 }
 

@@ -5,8 +5,8 @@ import { now } from "./clock.js";
 import { ConditionError, ConflictError, UnavailableError, UncertainError } from "./errors.js";
 import { Keyspace } from "./keys.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
-import { TRANSACTION_TIMEOUT_MS } from "./pool.js";
-import { checkOptions, Request } from "./request.js";
+import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
+import { checkOptions, Request, transferMs } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {Omit<import("./keys.js").Conditions, "signal">} Conditions */
@@ -14,14 +14,17 @@ import { checkOptions, Request } from "./request.js";
 /**
  * @typedef {object} TransactionOptions
  * @property {boolean} [pessimistic] lock each key at its first use, so that other writers wait
- * @property {number} [timeoutMs] The server aborts an attempt that lasts longer, and no attempt starts after
- * this time. The defaults are the server's timeout for transactions, and the client's timeoutMs.
+ * @property {number} [timeoutMs] The server aborts an attempt that lasts longer. The default is the server's.
+ * @property {number} [totalTimeoutMs] No attempt starts after this time. It defaults to timeoutMs, or else to the
+ * client's timeoutMs.
  * @property {AbortSignal} [signal] rolls back, unless the commit has begun
  */
 
 const PAUSE_FIRST_MS = 2;
 const PAUSE_MAX_MS = 250;
 const STATUS_INTERVAL_MS = 100;
+/** The time for the reply that reports the timeout of an attempt. */
+const TIMEOUT_SLACK_MS = 1000;
 /** The commands that would end the transaction, or change its connection for later requests. */
 const STATEFUL = /^(BEGIN|COMMIT|ROLLBACK|MULTI|EXEC|DISCARD|WATCH|RESET|QUIT|AUTH|HELLO|SELECT|CLIENT|READONLY|MONITOR|[PS]?(UN)?SUBSCRIBE)$/;
 
@@ -122,21 +125,32 @@ export class Attempt {
   #request;
   #signal;
   #replyMs;
+  #timeoutMs;
+  /** When timeoutMs ends. */
+  #expiry = 0;
+  /** The time for the size of the commands so far, which the commit must replicate. */
+  #transferMs = 0;
 
   /**
    * @param {import("./pool.js").Pool} pool
    * @param {Lifetime} scope
-   * @param {number} replyMs
+   * @param {number} timeoutMs the TIMEOUT of the transaction, or 0
    */
-  constructor(pool, scope, replyMs) {
+  constructor(pool, scope, timeoutMs) {
     this.#request = new Request(pool, { scope });
     this.#signal = scope.signal;
-    this.#replyMs = replyMs;
+    this.#timeoutMs = timeoutMs;
+    this.#replyMs = Math.max(timeoutMs, TRANSACTION_TIMEOUT_MS);
+  }
+
+  /** @returns {boolean} whether the attempt was aborted by a failure of its node */
+  get unavailable() {
+    return this.#failure instanceof UnavailableError;
   }
 
   /** @returns {boolean} whether the attempt was aborted, and another one may succeed */
   get repeatable() {
-    return this.#failure instanceof ConflictError || this.#failure instanceof UnavailableError;
+    return this.#failure instanceof ConflictError || this.unavailable;
   }
 
   /**
@@ -148,6 +162,7 @@ export class Attempt {
    */
   async run(work, begin, deadline) {
     const start = await this.#request.run("begin", begin, { deadline });
+    this.#expiry = now() + this.#timeoutMs;
     const unwatch = onAbort(this.#signal, () => this.#request.unpin(false));
     try {
       const result = await this.#callFunction(work, start);
@@ -211,11 +226,22 @@ export class Attempt {
    */
   async send(args) {
     try {
-      return await this.#request.sendPinned(args, this.#replyMs);
+      return await this.#exchange(args);
     } catch (error) {
       this.#signal.throwIfAborted();
       throw error instanceof UncertainError ? aborted(error) : error;
     }
+  }
+
+  /**
+   * Sends a command, which may wait for a lock until the attempt times out.
+   * @param {Value[]} args
+   * @returns {Promise<any>}
+   */
+  #exchange(args) {
+    this.#transferMs += transferMs(args);
+    const leastMs = Math.max(CALL_TIMEOUT_MS, this.#expiry - now() + TIMEOUT_SLACK_MS);
+    return this.#request.sendPinned(args, { mostMs: this.#replyMs, leastMs, extraMs: this.#transferMs });
   }
 
   /**
@@ -225,7 +251,7 @@ export class Attempt {
    */
   async #end(command) {
     try {
-      await this.#request.sendPinned([command], this.#replyMs);
+      await this.#exchange([command]);
       this.#request.unpin(true);
     } catch (error) {
       this.#request.unpin(error instanceof ConflictError);
@@ -273,24 +299,32 @@ export class Attempt {
  * @returns {Promise<T>}
  */
 export async function transact(pool, work, options) {
-  checkOptions(options, "pessimistic", "timeoutMs", "signal");
-  const { pessimistic, timeoutMs = pool.timeoutMs, signal } = options;
+  checkOptions(options, "pessimistic", "timeoutMs", "totalTimeoutMs", "signal");
+  const { pessimistic, timeoutMs = pool.timeoutMs, totalTimeoutMs = timeoutMs, signal } = options;
   /** @type {Value[]} */
   const begin = pessimistic ? ["BEGIN", "PESSIMISTIC"] : ["BEGIN"];
   if (options.timeoutMs !== undefined) {
     if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive, finite number`);
     begin.push("TIMEOUT", Math.ceil(timeoutMs));
   }
-  const deadline = now() + timeoutMs;
+  const invalidTotal = options.totalTimeoutMs !== undefined && !(typeof totalTimeoutMs === "number" && totalTimeoutMs > 0);
+  if (invalidTotal) throw new RangeError(`totalTimeoutMs is ${totalTimeoutMs}; give a positive number`);
+  let deadline = now() + totalTimeoutMs;
+  // Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
+  let extensible = options.totalTimeoutMs === undefined && options.timeoutMs === undefined && !pool.hasTimeout;
   const scope = new Lifetime(pool.lifetime, signal);
   try {
     for (let pause = PAUSE_FIRST_MS; ; pause = Math.min(2 * pause, PAUSE_MAX_MS)) {
-      const attempt = new Attempt(pool, scope, Math.max(options.timeoutMs ?? 0, TRANSACTION_TIMEOUT_MS));
+      const attempt = new Attempt(pool, scope, options.timeoutMs ?? 0);
       try {
         return await attempt.run(work, begin, deadline);
       } catch (error) {
         // The function may have wrapped or replaced the error, or got it from another request.
         if (!attempt.repeatable) throw error;
+        if (extensible && attempt.unavailable) {
+          extensible = false;
+          deadline = now() + totalTimeoutMs;
+        }
         await sleep(Math.min((pause * (1 + Math.random())) / 2, deadline - now()), scope.signal);
         scope.signal.throwIfAborted();
         if (now() >= deadline) throw error;

@@ -697,3 +697,89 @@ simulated("an aborted signal makes a transaction uncertain only during the commi
     assert(drain(server).endsWith(command));
   }
 });
+
+const FAST_HELLO = ["usual-reply-ms", 40n, "longest-reply-ms", 6000n];
+const SLOW_HELLO = ["usual-reply-ms", 36_000n, "longest-reply-ms", 77_000n];
+/** The timeouts of this server are long. */
+const PATIENT_HELLO = ["usual-reply-ms", 40n, "longest-reply-ms", 26_000n];
+
+/** Makes a "write" or a "transaction", or acquires and releases a lock as acquireAs does. */
+async function perform(kind, client, timeoutMs) {
+  if (kind === "write") await client.set("a", 1);
+  else if (kind === "transaction") await client.transaction((tx) => tx.set("a", 1), { timeoutMs, totalTimeoutMs: 30_000 });
+  else await (await acquireAs(kind, client, { timeoutMs })).release();
+}
+
+simulated("a silent connection costs seconds on a fast cluster", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  for (const [kind, command, timeoutMs, wantMs] of [
+    ["write", "KSET", undefined, 6000],
+    ["ttl", "LOCK", 1000, 4000],
+    ["ttl", "LOCK", undefined, 6000],
+    ["ttl", "UNLOCK", 0, 1000],
+    ["lease", "LOCK", 0, 6000],
+    ["lease", "LOCK", 1000, 4000],
+    ["lease", "UNLOCK", 0, 1000],
+    ["election", "LOCK", undefined, 6000],
+    ["election", "LEASE REVOKE", undefined, 1000],
+    ["transaction", "KSET", 5000, 6000],
+    ["transaction", "KSET", 20_000, 21_000],
+  ]) {
+    server.on(command, SILENCE, 1);
+    const began = performance.now();
+    const call = perform(kind, client, timeoutMs);
+    await (kind === "write" ? assert.rejects(call, UncertainError) : call);
+    const tookMs = performance.now() - began;
+    assert(tookMs >= wantMs && tookMs < wantMs + 100, `${kind} without a reply to ${command} took ${tookMs} ms`);
+    await sleep(20_000);
+  }
+});
+
+simulated("estimates keep slow requests alive", async (client, server) => {
+  for (const hello of [SLOW_HELLO, PATIENT_HELLO, errorReply("ERR Syntax error in HELLO option")]) {
+    server.on("HELLO", hello);
+    for (const [command, kind] of Object.entries({ "KSET a": "write", COMMIT: "transaction", "LOCK a": "lease", "UNLOCK a": "lease" })) {
+      server.calls = [];
+      server.delaysMs = { [command]: SLOWEST_TRANSACTION_MS };
+      await perform(kind, client, 1000);
+      assert.equal(server.received(command).length, kind === "lease" && hello === PATIENT_HELLO ? 2 : 1, command);
+      await sleep(20_000);
+    }
+  }
+});
+
+simulated("a write outlasts a late slowdown", async (client, server) => {
+  server.on("HELLO", SLOW_HELLO);
+  server.on("HELLO", FAST_HELLO, 1);
+  server.delaysMs = { "KSET a": SLOWEST_TRANSACTION_MS };
+  await client.set("a", 1);
+});
+
+simulated("timely replies need no estimate", async (client, server) => {
+  server.on("LOCK", null, 3);
+  await perform("lease", client);
+  await sleep(20_000);
+  assert.deepEqual(server.received("HELLO"), []);
+});
+
+simulated("only the default time of a transaction starts over", async (client, server) => {
+  const limited = new Client("first:1", { timeoutMs: 10_000 });
+  const work = (tx) => tx.set("a", 1);
+  server.delaysMs = { "KSET a": 11_000 };
+  for (const [caller, options, reply, attempts] of [
+    [client, {}, "CLUSTERDOWN", 2],
+    [client, {}, "CONFLICT", 1],
+    [limited, {}, "CLUSTERDOWN", 1],
+    [client, { timeoutMs: 5000 }, "CLUSTERDOWN", 1],
+    [client, { totalTimeoutMs: 5000 }, "CLUSTERDOWN", 1],
+    [client, { timeoutMs: 5000, totalTimeoutMs: 30_000 }, "CLUSTERDOWN", 3],
+    [client, { timeoutMs: 60_000, totalTimeoutMs: 15_000 }, "CONFLICT", 2],
+  ]) {
+    server.calls = [];
+    server.on("KSET", errorReply(reply));
+    await assert.rejects(caller.transaction(work, options), { name: reply === "CONFLICT" ? "ConflictError" : "UnavailableError" });
+    assert.equal(server.received("BEGIN").length, attempts, JSON.stringify(options));
+  }
+  await assert.rejects(client.transaction(work, { totalTimeoutMs: 0 }), RangeError);
+  await limited.close();
+});

@@ -114,6 +114,7 @@ class Server {
       };
       const timer = setTimeout(end, Math.min(delayMs, timeoutMs));
       signal.addEventListener("abort", end);
+      connection.expire = () => reject(new OverdueError("no reply"));
     });
   }
 

@@ -26,6 +26,9 @@ from kahuna.aio import Client, Hold, Transaction
 AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
 ADOPTED = "lease 42 has another holder, which has adopted or bound it"
 PUBLISHED = [b"value", b"me", b"lease", Server.LEASE, b"timestamp", 1]
+FAST_HELLO = [b"usual-reply-ms", 40, b"longest-reply-ms", 6000]
+SLOW_HELLO = [b"usual-reply-ms", 36_000, b"longest-reply-ms", 77_000]
+PATIENT_HELLO = [b"usual-reply-ms", 40, b"longest-reply-ms", 26_000]  # the timeouts of this server are long
 
 
 async def acquire_many(client: Client, count: int, ttl: float = 15) -> list[Hold]:
@@ -792,6 +795,16 @@ SLOWEST_WRITE = 4.5
 SLOWEST_TRANSACTION = 25
 
 
+async def perform(kind: str, client: Client, timeout: float | None) -> None:
+    """Make a "write" or a "transaction", or acquire and release a lock as acquire_as does."""
+    if kind == "write":
+        await client.set("a", 1)
+    elif kind == "transaction":
+        await client.transaction(lambda tx: tx.set("a", 1), timeout=timeout, total_timeout=30)
+    else:
+        await (await acquire_as(kind, client, timeout)).release()
+
+
 async def acquire_as(kind: str, client: Client, timeout: float | None = None) -> Hold:
     """Acquire the lock a with a "ttl", on a "lease" or in an "election"."""
     if kind == "election":
@@ -910,6 +923,77 @@ class Timeouts(unittest.TestCase):
             await release
         with self.takes(2, kahuna.UncertainError):
             await after.release()
+
+    @simulated
+    async def test_a_silent_connection_costs_seconds_on_a_fast_cluster(self, client: Client, server: Server) -> None:
+        server.on("HELLO", FAST_HELLO)
+        for kind, command, timeout, seconds in (
+            ("write", "KSET", None, 6),
+            ("ttl", "LOCK", 1, 4),
+            ("ttl", "LOCK", None, 6),
+            ("ttl", "UNLOCK", 0, 1),
+            ("lease", "LOCK", 0, 6),
+            ("lease", "LOCK", 1, 4),
+            ("lease", "UNLOCK", 0, 1),
+            ("election", "LOCK", None, 6),
+            ("election", "LEASE REVOKE", None, 1),
+            ("transaction", "KSET", 5, 6),
+            ("transaction", "KSET", 20, 21),
+        ):
+            server.on(command, SILENCE, 1)
+            with self.takes(seconds, kahuna.UncertainError if kind == "write" else None):
+                await perform(kind, client, timeout)
+            await asyncio.sleep(20)
+
+    @simulated
+    async def test_estimates_keep_slow_requests_alive(self, client: Client, server: Server) -> None:
+        for hello in (SLOW_HELLO, PATIENT_HELLO, "Syntax error in HELLO option"):
+            server.on("HELLO", hello)
+            for kind, command in (
+                ("write", "KSET a"),
+                ("transaction", "COMMIT"),
+                ("lease", "LOCK a"),
+                ("lease", "UNLOCK a"),
+            ):
+                server.calls.clear()
+                server.delays = {command: SLOWEST_TRANSACTION}
+                await perform(kind, client, 1)
+                self.assertEqual(len(server.received(command)), 2 if kind == "lease" and hello is PATIENT_HELLO else 1)
+                await asyncio.sleep(20)
+
+    @simulated
+    async def test_a_write_outlasts_a_late_slowdown(self, client: Client, server: Server) -> None:
+        server.on("HELLO", SLOW_HELLO)
+        server.on("HELLO", FAST_HELLO, 1)
+        server.delays = {"KSET a": SLOWEST_TRANSACTION}
+        await client.set("a", 1)
+
+    @simulated
+    async def test_timely_replies_need_no_estimate(self, client: Client, server: Server) -> None:
+        server.on("LOCK", None, 3)
+        await perform("lease", client, None)
+        self.assertEqual(server.received("HELLO"), [])
+
+    @simulated
+    async def test_only_the_default_time_of_a_transaction_starts_over(self, client: Client, server: Server) -> None:
+        server.delays = {"KSET a": 11}
+        async with Client("first:1", timeout=10) as limited:
+            for caller, options, reply, attempts in (
+                (client, {}, "CLUSTERDOWN", 2),
+                (client, {}, "CONFLICT", 1),
+                (limited, {}, "CLUSTERDOWN", 1),
+                (client, {"timeout": 5}, "CLUSTERDOWN", 1),
+                (client, {"total_timeout": 5}, "CLUSTERDOWN", 1),
+                (client, {"timeout": 5, "total_timeout": 30}, "CLUSTERDOWN", 3),
+                (client, {"timeout": 60, "total_timeout": 15}, "CONFLICT", 2),
+            ):
+                server.calls.clear()
+                server.on("KSET", reply)
+                with self.assertRaises(kahuna.ConflictError if reply == "CONFLICT" else kahuna.UnavailableError):
+                    await caller.transaction(lambda tx: tx.set("a", 1), **options)
+                self.assertEqual(len(server.received("BEGIN")), attempts, options)
+        with self.assertRaisesRegex(ValueError, "total_timeout is 0"):
+            await client.transaction(lambda tx: tx.set("a", 1), total_timeout=0)
 
 
 class Structure(unittest.TestCase):

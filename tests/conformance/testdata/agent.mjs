@@ -78,7 +78,7 @@ async function execute(r) {
     case "set":
       return on.set(r.name, r.value, { ifHeld: objects.get(r.fence), lease });
     case "transfer":
-      return on.transaction((tx) => transfer(tx, r.name, r.value), { pessimistic: r.pessimistic, timeoutMs: r.wait });
+      return on.transaction((tx) => transfer(tx, r.name, r.value), { pessimistic: r.pessimistic, timeoutMs: r.wait || undefined });
     case "next":
       return on.sequence(r.name).next();
     case "reserve": {

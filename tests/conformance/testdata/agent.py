@@ -92,7 +92,7 @@ async def execute(r):
             return await result(on.set(name, r["value"], if_held=fence, lease=lease))
         case "transfer":
             run = result if ASYNC else lambda work: list(work.__await__())
-            options = {"pessimistic": r["pessimistic"], "timeout": r["wait"] / 1000}
+            options = {"pessimistic": r["pessimistic"], "timeout": r["wait"] / 1000 or None}
             await result(on.transaction(lambda tx: run(transfer(tx, name, r["value"])), **options))
         case "next":
             return await result(on.sequence(name).next())

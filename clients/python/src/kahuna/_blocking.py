@@ -269,12 +269,17 @@ class Client:
     addresses is one address or a list of them. Each is HOST:PORT, a redis:// or rediss:// URL, or a
     redis.Redis whose connection settings are copied. options are those of redis-py, such as
     username, password, db and ssl. password can be a function, which each new connection calls. A
-    request is retried for timeout seconds. label names this client in the owners of its locks, unless
+    request is retried for timeout seconds, by default 10. label names this client in the owners of its locks, unless
     a lock or election has its own.
     """
 
     def __init__(
-        self, addresses: Any = "127.0.0.1:6379", *, timeout: float = 10.0, label: str | None = None, **options: Any
+        self,
+        addresses: Any = "127.0.0.1:6379",
+        *,
+        timeout: float | None = None,
+        label: str | None = None,
+        **options: Any,
     ) -> None:
         self._core = _ThreadClient(addresses, timeout=timeout, label=label, **options)
 
@@ -372,20 +377,25 @@ class Client:
         *,
         pessimistic: bool = False,
         timeout: float | None = None,
+        total_timeout: float | None = None,
         cancel: Cancellation | None = None,
     ) -> T:
         """Call function in a serializable transaction, commit it at most once, and return the result.
 
         An exception rolls back. After a conflict or a server failure, function runs again, so it must have no
         other effects. A pessimistic transaction locks each key at its first use, so that other writers wait.
-        The server aborts an attempt that lasts longer than timeout, and no attempt starts after that time.
-        The defaults are the server's timeout for transactions, and the client's timeout.
+        The server aborts an attempt that lasts longer than timeout, by default its own timeout for transactions.
+        No attempt starts after total_timeout, which defaults to timeout, or else to the client's timeout.
         """
 
         async def attempt(core: aio.Transaction) -> T:
             return function(Transaction(core))
 
-        return run_blocking(self._core.transaction(attempt, pessimistic=pessimistic, timeout=timeout, cancel=cancel))
+        return run_blocking(
+            self._core.transaction(
+                attempt, pessimistic=pessimistic, timeout=timeout, total_timeout=total_timeout, cancel=cancel
+            )
+        )
 
     def close(self) -> None:
         """End all waits and other requests, and stop all renewals. What is not released expires on the server."""

@@ -21,6 +21,7 @@ from .errors import ClosedError
 CALL_TIMEOUT = 6.0  # for one reply; a server replies within 5 s even without a quorum
 TRANSACTION_TIMEOUT = 30.0  # a transaction across partitions takes up to 25 s on the slowest healthy disks
 PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
+_TIMEOUT_DEFAULT = 10.0
 _CLOSE_TIMEOUT = 2.5  # for the releases of the acquisitions that close interrupts
 _OPENING_MAX = 4
 _IDLE_MAX = 64
@@ -89,14 +90,15 @@ class Pool:
     overdue one, until a request of a holder succeeds.
     """
 
-    def __init__(self, runtime: Runtime, addresses: Any, timeout: float, options: dict[str, Any]) -> None:
+    def __init__(self, runtime: Runtime, addresses: Any, timeout: float | None, options: dict[str, Any]) -> None:
         addresses = addresses if isinstance(addresses, list | tuple) else [addresses]
         if not addresses:
             raise ValueError("the list of addresses is empty; give at least one HOST:PORT")
-        if not timeout > 0:
+        if timeout is not None and not timeout > 0:
             raise ValueError(f"the timeout is {timeout}; give a positive number of seconds")
         self.runtime = runtime
-        self.timeout = timeout
+        self.timeout = timeout or _TIMEOUT_DEFAULT
+        self.has_timeout = timeout is not None  # whether the program has chosen it
         self.current = 0  # the index of the server that new requests try first
         self.refused: dict[object, float] = {}  # when a server last refused a command's new options
         self._closed = False

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
 from ._lifetime import Lifetime
+from ._patience import CHECK_INTERVAL, CHECK_LEAD, REPEAT_LOCK, REPEAT_RELEASE, Patience, ReplyTimes
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
 from .errors import CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
@@ -24,7 +25,7 @@ LOCK_SLACK = 5.0
 # The time for the reply after a watch's slice. It doubles whenever it was not enough.
 _WATCH_SLACK = 3.0
 _WATCH_SLACK_MAX = 24.0
-_LIVENESS_INTERVAL = 4.0  # longer than a slice, so that an idle waiter sends no PING
+_TIMEOUT_SLACK = 1.0  # for the reply that reports the timeout of a transaction
 _SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
 _IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
 _PAUSE_FIRST = 0.02
@@ -166,6 +167,7 @@ class Request:
         self.unanswered = False  # whether an attempt may still take effect
         self.overdue = False  # whether an attempt has waited in vain for its reply
         self.fresh = False  # whether the next attempt prefers a new connection
+        self._left_early = False  # whether a check has ended the last attempt before its longest time
         self._patient = patient
         self._moves_pool = skip is None
         self._index = (pool.current + (skip or 0)) % len(pool.servers)
@@ -179,6 +181,7 @@ class Request:
         deadline: float | None = None,
         attempt: float = CALL_TIMEOUT,
         reply_timeout: float | None = None,
+        repeat: float | None = None,
         extension: float = 0,
         wait: Wait | None = None,
         new_options: Sequence[Arg] = (),
@@ -190,19 +193,23 @@ class Request:
 
         With reply_timeout, the deadline and attempt bound only the search for a server that responds.
         A write gets the time of a transaction for its reply. So does any command but a watch after an
-        overdue reply, because it may be waiting for a transaction.
+        overdue reply, because it may be waiting for a transaction. The estimates of the server can shorten
+        these times, and until a reply is overdue, to as little as repeat.
 
         The first attempt that fails slowly after it was sent moves the deadline to extension seconds later.
         """
         command = [encode(arg) for arg in args]
-        attempt += _transfer_time([command])
+        transfer = _transfer_time([command])
+        attempt += transfer
         if effect is Effect.WRITE:
             reply_timeout = TRANSACTION_TIMEOUT
-        patience = _clock.now() + self.pool.timeout
-        deadline = patience if deadline is None else deadline
+        reach_by = _clock.now() + self.pool.timeout
+        deadline = reach_by if deadline is None else deadline
         pause = _PAUSE_FIRST
         watches = wait is not None and wait.keyword == "BLOCK"
         slack = _WATCH_SLACK if watches else LOCK_SLACK
+        if wait is not None and not watches:
+            repeat = REPEAT_LOCK
         uncertain: KahunaError | None = None
         while True:
             if uncertain is None:
@@ -217,13 +224,19 @@ class Request:
                 blocking = [wait.keyword, millis(block)]
                 optional += self._place_options(wait, now)
                 timeout = block + slack
+            elif wait is not None:  # the deadline may leave no time for another attempt
+                repeat = None
             if effect is not Effect.WRITE:  # giving up early would make a write uncertain
                 timeout = min(timeout, max(deadline - now, attempt / 2))
             options = self.supported(args[0], optional)
             newest = self.supported(newest_option[0], newest_option) if newest_option else []
             sent = command + newest + [encode(arg) for arg in blocking] + options
-            limit = None if reply_timeout is None else block + reply_timeout
-            (reply,) = await self.attempt([sent], effect, timeout, reply_timeout=limit)
+            patience = None
+            if reply_timeout is not None or repeat is not None:
+                most = reply_timeout or slack
+                least = most if effect is Effect.READ else CALL_TIMEOUT  # a large reply may be on its way
+                patience = Patience(most, block + transfer, least, repeat)
+            (reply,) = await self.attempt([sent], effect, timeout, patience=patience)
             if not isinstance(reply, KahunaError):
                 return reply
             failure = reply
@@ -236,18 +249,24 @@ class Request:
                 break  # the earlier attempt can still take effect
             if isinstance(failure, UncertainError) and effect is not Effect.READ:
                 uncertain = failure
-            if isinstance(failure, UncertainError) and _clock.now() - now >= timeout:
+            slow = self._left_early or (self.dispatched and _clock.now() - now >= timeout)
+            due = self.sent + CALL_TIMEOUT
+            if extension and repeat is not None and self._left_early and _clock.now() < due:
+                deadline = due + extension  # the server may only have stalled
+            elif extension and slow:
+                deadline = _clock.now() + extension
+                extension = 0
+            if slow:
+                repeat = None
+            if slow and isinstance(failure, UncertainError):
                 self.overdue = True
                 if watches:
                     slack = min(2 * slack, _WATCH_SLACK_MAX)
                 elif reply_timeout is None:
                     reply_timeout = TRANSACTION_TIMEOUT
-            if extension and self.dispatched and _clock.now() - now >= timeout:
-                deadline = _clock.now() + extension
-                extension = 0
             self.fail_over()
             # A long wait must not hide a wrong address.
-            left = (deadline if self._reached or not wait else min(deadline, patience)) - _clock.now()
+            left = (deadline if self._reached or not wait else min(deadline, reach_by)) - _clock.now()
             if left <= 0 or (uncertain is not None and effect is Effect.WRITE):
                 break
             # Jitter keeps the clients of a failed server from reconnecting all at once.
@@ -273,6 +292,7 @@ class Request:
             deadline=_clock.now() + search,
             attempt=search / 2,
             reply_timeout=reply_timeout,
+            repeat=REPEAT_RELEASE,
             extension=search,
             new_options=new_options,
         )
@@ -320,20 +340,22 @@ class Request:
         timeout: float,
         *,
         urgent: bool = False,
-        reply_timeout: float | None = None,
+        patience: Patience | None = None,
     ) -> list[Any]:
         """Send commands together and once. Return a reply or a KahunaError for each.
 
+        With patience, the timeout bounds only the check of the connection.
         If the server refuses a new connection, a holder uses any reserved or overdue one.
         """
         server = self.pool.servers[self._index]
         address = server.endpoint.address
         self.dispatched = False
+        self._left_early = False
         replies: list[Any] = []
         failure = link = None
         try:
             link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
-            await self._call(server, link, commands, effect, timeout, reply_timeout, replies)
+            await self._call(server, link, commands, effect, timeout, patience, replies)
         except (BrokenError, ReplyError) as error:
             self._reached = self._reached or isinstance(error, ReplyError) or server.replied > self._began
             failure = _classify(address, error, self.dispatched)
@@ -351,7 +373,7 @@ class Request:
         refused = self.holder and TOO_MANY_CLIENTS in str(failure) and not self.dispatched
         if refused and (distance := self.pool.find_reserved(self._index)) is not None:
             self.fail_over(distance)
-            return await self.attempt(commands, effect, timeout, urgent=urgent, reply_timeout=reply_timeout)
+            return await self.attempt(commands, effect, timeout, urgent=urgent, patience=patience)
         return results
 
     async def _call(
@@ -361,7 +383,7 @@ class Request:
         commands: Commands,
         effect: Effect,
         timeout: float,
-        reply_timeout: float | None,
+        patience: Patience | None,
         replies: list[Any],
     ) -> None:
         """Use a link for commands, and give it back to the pool."""
@@ -371,7 +393,7 @@ class Request:
             try:
                 # PING detects a dead connection or a frozen server before a write is sent to it, whose
                 # outcome would be unknown. A single renewal has nothing to gain from that.
-                trusted = math.inf if self.holder and len(commands) == 1 and reply_timeout is None else _IDLE_TRUSTED
+                trusted = math.inf if self.holder and len(commands) == 1 and patience is None else _IDLE_TRUSTED
                 if self._patient:
                     await self._await_majority(server, link, timeout)
                     timeout = min(2 * timeout, CALL_TIMEOUT)
@@ -383,10 +405,10 @@ class Request:
                 self.dispatched = True
                 self.sent = _clock.now()
                 self.first_sent = min(self.first_sent, self.sent)
-                if reply_timeout is not None and reply_timeout >= TRANSACTION_TIMEOUT:
-                    await self._call_while_alive(link, commands, reply_timeout, replies)
+                if patience is not None:
+                    await self._call_while_alive(link, commands, patience, replies)
                 else:
-                    await link.connection.call(commands, reply_timeout or timeout, replies)
+                    await link.connection.call(commands, timeout, replies)
             finally:
                 unwatch()
         except BaseException as error:
@@ -414,27 +436,36 @@ class Request:
         else:
             pool.put(server, link, RESERVED_MAX if self.holder else 0)
 
-    async def _call_while_alive(self, link: Link, commands: Commands, timeout: float, replies: list[Any]) -> None:
-        """Make a call that may take long, and give it up early if the server is frozen."""
-        transfer = _transfer_time(commands)
-        deadline = _clock.now() + transfer + timeout
+    async def _call_while_alive(self, link: Link, commands: Commands, patience: Patience, replies: list[Any]) -> None:
+        """Make a call that may take long. Give it up early if the server is frozen, or would have replied by now."""
+        latest = self.sent + patience.limit(None)
+        pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + CHECK_INTERVAL)
         with contextlib.suppress(OverdueError):
-            return await link.connection.call(commands, transfer + _LIVENESS_INTERVAL, replies)
-        alive = True
-        while alive and _clock.now() < deadline:
-            alive = await self._is_alive()
-            left = max(0, deadline - _clock.now()) if alive else 0  # the reply may have arrived meanwhile
-            with contextlib.suppress(OverdueError):
-                return await link.connection.resume(min(left, _LIVENESS_INTERVAL))
+            return await link.connection.call(commands, pause, replies)
+        last = False
+        while not last:
+            alive, times = await self._check_server()
+            left = max(self.sent + patience.limit(times) - _clock.now(), CHECK_LEAD) if alive else 0
+            pause = min(left - CHECK_LEAD, CHECK_INTERVAL)
+            last = left <= 2 * CHECK_LEAD
+            if not last and _clock.now() + pause + PROBE_TIMEOUT > latest:  # another check could take too long
+                last = True
+                left = latest - _clock.now()
+            with contextlib.suppress(OverdueError):  # the reply may have arrived during the check
+                return await link.connection.resume(left if last else pause)
+        self._left_early = _clock.now() < latest
         raise OverdueError(f"no reply within {_clock.now() - self.sent:.1f} s")
 
-    async def _is_alive(self) -> bool:
-        """Report whether the server answers or promptly refuses a PING on another connection."""
+    async def _check_server(self) -> tuple[bool, ReplyTimes | None]:
+        """Return whether the server answers or promptly refuses another connection, and its estimates."""
         check = Request(self.pool, self.scope)
         check._index = self._index
         check.fresh = True  # an idle connection may have been dropped
-        (reply,) = await check.attempt([[b"PING"]], Effect.READ, PROBE_TIMEOUT)
-        return not is_transient(reply) or _clock.now() - check._began < PROBE_TIMEOUT / 2
+        (reply,) = await check.attempt([[b"HELLO", b"2", b"REPLYTIME"]], Effect.READ, PROBE_TIMEOUT)
+        hello = fields(reply) if isinstance(reply, list) else {}
+        if b"longest-reply-ms" in hello:
+            return True, ReplyTimes(hello[b"usual-reply-ms"] / 1000, hello[b"longest-reply-ms"] / 1000)
+        return not is_transient(reply) or _clock.now() - check._began < PROBE_TIMEOUT / 2, None
 
     async def _ping(self, server: Server, link: Link, timeout: float) -> None:
         replies: list[Any] = []
@@ -459,9 +490,12 @@ class Session(Request):
     transaction. redis-py would reconnect after a failure, so the session gives the connection up.
     """
 
-    def __init__(self, pool: Pool, scope: Lifetime, reply_timeout: float) -> None:
+    def __init__(self, pool: Pool, scope: Lifetime, timeout: float) -> None:
         super().__init__(pool, scope)
-        self.reply_timeout = reply_timeout
+        self.reply_timeout = max(timeout, TRANSACTION_TIMEOUT)
+        self._timeout = timeout  # the TIMEOUT of the transaction, or 0
+        self._expiry = 0.0  # when that time ends
+        self._transfer = 0.0  # the time for the size of the commands so far, which the commit must replicate
         self._link: Link | None = None
         self._unwatch: Callable[[], object] = lambda: None
 
@@ -470,6 +504,7 @@ class Session(Request):
             super()._give_back(server, link, effect, replies)
             return
         self._link = link
+        self._expiry = _clock.now() + self._timeout
         self._unwatch = self.scope.on_end(lambda _: link.connection.interrupt())
 
     async def send(self, *args: Arg) -> Any:
@@ -481,8 +516,11 @@ class Session(Request):
         server = self.pool.servers[self._index]
         replies: list[Any] = []
         self.sent = _clock.now()
+        self._transfer += _transfer_time([command])
+        # A command may wait for a lock until the transaction times out.
+        least = max(CALL_TIMEOUT, self._expiry - self.sent + _TIMEOUT_SLACK)
         try:
-            await self._call_while_alive(link, [command], self.reply_timeout, replies)
+            await self._call_while_alive(link, [command], Patience(self.reply_timeout, self._transfer, least), replies)
         except BrokenError as error:
             replies = [error]
         except ReplyError as error:  # redis-py has disconnected

@@ -12,7 +12,7 @@ from . import _clock
 from ._blocks import is_generator
 from ._keys import Entry, Fence, Keyspace
 from ._lifetime import Lifetime
-from ._pool import TRANSACTION_TIMEOUT, Pool
+from ._pool import Pool
 from ._renewal import Lease
 from ._request import Arg, Effect, Request, Session, decode, encode, millis
 from ._runtime import Event
@@ -174,6 +174,7 @@ async def transact(
     function: Callable[[Transaction], Awaitable[T]],
     pessimistic: bool,
     timeout: float | None,
+    total_timeout: float | None,
 ) -> T:
     """Implement Client.transaction."""
     options: list[Arg] = ["PESSIMISTIC"] if pessimistic else []
@@ -181,10 +182,14 @@ async def transact(
         if not 0 < timeout < math.inf:
             raise ValueError(f"the timeout is {timeout}; give a positive, finite number of seconds")
         options += ["TIMEOUT", millis(timeout)]
-    deadline = _clock.now() + (timeout or pool.timeout)
+    if total_timeout is not None and not total_timeout > 0:
+        raise ValueError(f"total_timeout is {total_timeout}; give a positive number of seconds")
+    deadline = _clock.now() + (total_timeout or timeout or pool.timeout)
+    # Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
+    extensible = total_timeout is None and timeout is None and not pool.has_timeout
     pause = _PAUSE_FIRST
     while True:
-        with contextlib.closing(Session(pool, scope, max(timeout or 0, TRANSACTION_TIMEOUT))) as session:
+        with contextlib.closing(Session(pool, scope, timeout or 0)) as session:
             tx = Transaction(session, await session.run(Effect.READ, "BEGIN", *options, deadline=deadline))
             try:
                 result = await tx._run(function)
@@ -196,6 +201,9 @@ async def transact(
                 # The function may have wrapped or replaced the error, or got it from another request.
                 if not isinstance(tx._failure, ConflictError | UnavailableError):
                     raise
+                if extensible and isinstance(tx._failure, UnavailableError):
+                    extensible = False
+                    deadline = _clock.now() + pool.timeout
                 await scope.wait(min(random.uniform(pause / 2, pause), deadline - _clock.now()))
                 scope.check()
                 if _clock.now() >= deadline:

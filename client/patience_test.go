@@ -1,0 +1,171 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func helloReply(usualMilli, longestMilli int) string {
+	return fmt.Sprintf("*4\r\n+usual-reply-ms\r\n:%d\r\n+longest-reply-ms\r\n:%d\r\n", usualMilli, longestMilli)
+}
+
+var (
+	fastHello    = helloReply(40, 6000)
+	slowHello    = helloReply(36_000, 77_000)
+	patientHello = helloReply(40, 26_000) // The timeouts of this server are long.
+	oldHello     = "-ERR Syntax error in HELLO option 'REPLYTIME'\r\n"
+)
+
+// serveEstimates is serveLeases with a reply to HELLO. It calls before for each call with a prefix.
+func (f *fake) serveEstimates(hello, prefix string, before func()) {
+	f.serveLeases(func(call string) string {
+		if strings.HasPrefix(call, prefix) {
+			before()
+		}
+		command, _, _ := strings.Cut(call, " ")
+		return map[string]string{
+			"HELLO": hello, "LOCKEXTEND": ":1\r\n", "BEGIN": ":1\r\n", "COMMIT": ":1\r\n", "EXEC": "*2\r\n:1\r\n:1\r\n",
+			"MULTI": "+OK\r\n", "TXNSTATUS": "*2\r\n+committed\r\n:1\r\n",
+		}[command]
+	})
+}
+
+// perform makes a kind of call. d is the wait for a lock, or the timeout of a transaction.
+func perform(ctx context.Context, p *Pool, kind string, d time.Duration) (err error) {
+	switch kind {
+	case "write":
+		_, err = p.Set(ctx, "k", "v")
+		return err
+	case "locks":
+		_, err = p.Acquire(ctx, LockRequest{Names: []string{"x", "y"}})
+		return err
+	case "transaction":
+		return p.TxnWith(ctx, TxnOptions{Timeout: d}, func(tx *Tx) error {
+			_, err := tx.Set(ctx, "k", "v")
+			return err
+		})
+	}
+	release, err := acquireX(ctx, p, kind, d)
+	if err != nil {
+		return err
+	}
+	return release(ctx)
+}
+
+func TestSilentConnectionCostsSecondsOnAFastCluster(t *testing.T) {
+	for _, test := range []struct {
+		kind, command string
+		d             time.Duration
+		seconds       int
+	}{
+		{"write", "KSET", 0, 6},
+		{"TTL", "LOCK ", time.Second, 4},
+		{"TTL", "LOCK ", Forever, 6},
+		{"TTL", "UNLOCK", 0, 1},
+		{"lease", "LOCK ", 0, 6},
+		{"lease", "LOCK ", time.Second, 4},
+		{"lease", "UNLOCK", 0, 1},
+		{"locks", "EXEC", 0, 6},
+		{"election", "LOCK ", 0, 6},
+		{"election", "KSET", 0, 3 + 1}, // The release finds its reserved connection silent too.
+		{"election", "LEASE REVOKE", 0, 1},
+		{"transaction", "KSET", 0, 6},
+		{"transaction", "COMMIT", 5 * time.Second, 6},
+		{"transaction", "KSET", 20 * time.Second, 21},
+	} {
+		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+			f.serveEstimates(fastHello, test.command, func() {
+				n.forgotten.Store(cmp.Or(n.forgotten.Load(), n.dialed.Load()))
+			})
+			err := perform(seconds(t, 60), p, test.kind, test.d)
+			right := test.kind == "write" && Uncertain(err) || test.kind != "write" && err == nil
+			if took := time.Since(f.began); !right || !about(took, time.Duration(test.seconds)*time.Second) {
+				t.Errorf("%v: error %v after %v", test, err, took)
+			}
+		})
+	}
+}
+
+func TestEstimatesKeepSlowRequestsAlive(t *testing.T) {
+	for _, test := range []struct {
+		kind, command string
+		repeatable    bool
+	}{
+		{"write", "KSET", false}, {"transaction", "COMMIT", false}, {"locks", "EXEC", false},
+		{"lease", "LOCK ", true}, {"lease", "UNLOCK", true}, {"election", "KSET", true},
+	} {
+		for _, hello := range []string{slowHello, patientHello, oldHello} {
+			pooled(t, func(t *testing.T, f *fake, p *Pool) {
+				f.serveEstimates(hello, test.command, func() { f.stall(slowestTransaction) })
+				want := 1
+				if test.repeatable && hello == patientHello {
+					want = 2
+				}
+				err := perform(t.Context(), p, test.kind, time.Second)
+				if got := len(f.called(test.command)); err != nil || got != want {
+					t.Errorf("%v with %q: error %v after %d requests", test, hello, err, got)
+				}
+			})
+		}
+	}
+}
+
+func TestWriteOutlastsALateSlowdown(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveEstimates(fastHello, "KSET", func() { f.stall(slowestTransaction) })
+		time.AfterFunc(5*time.Second, func() { f.serveEstimates(slowHello, "", func() {}) })
+		if err := perform(t.Context(), p, "write", 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestTimelyRepliesNeedNoEstimate(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveEstimates(fastHello, "LOCK ", func() { f.stall(waitSlice) })
+		err := perform(t.Context(), p, "lease", Forever)
+		time.Sleep(time.Minute)
+		if err != nil || f.called("HELLO") != nil {
+			t.Errorf("%v after %q", err, f.called(""))
+		}
+	})
+}
+
+func TestAcquireReplacesASilentIdleConnection(t *testing.T) {
+	for _, hello := range []string{fastHello, oldHello} {
+		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+			f.serveEstimates(hello, "", func() {})
+			perform(t.Context(), p, "write", 0)
+			time.Sleep(time.Second)
+			n.forget()
+			if err := perform(t.Context(), p, "TTL", Forever); err != nil || time.Since(f.began) > 3*time.Second {
+				t.Errorf("%v after %v", err, time.Since(f.began))
+			}
+		})
+	}
+}
+
+func TestRequestsOutlastAStalledServer(t *testing.T) {
+	for _, command := range []string{"PING", "LOCK ", "UNLOCK"} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.serveLeases(noOverride)
+			perform(t.Context(), p, "write", 0)
+			time.Sleep(time.Second)
+			var resumes time.Time
+			f.serveLeases(func(call string) string {
+				if resumes.IsZero() && strings.HasPrefix(call, command) {
+					resumes = time.Now().Add(5500 * time.Millisecond)
+				}
+				f.stall(time.Until(resumes))
+				return replyTo("HELLO", fastHello)(call)
+			})
+			if err := perform(t.Context(), p, "lease", time.Second); err != nil {
+				t.Errorf("%s: %v", command, err)
+			}
+		})
+	}
+}
