@@ -14,5 +14,12 @@
 // stopped. It must be an ancestor of the command, because only an ancestor can adopt orphans and
 // thus find the whole job. If one of the two processes dies, the other kills the job.
 //
-// Neither protects against a pause of the whole machine; the fencing token covers that case.
+// The invariant needs the wait for the whole job, but not a signal to all of it. So the command runs its own shutdown:
+//
+//  1. A terminating signal goes only to the command's process group.
+//  2. Once the command has exited, each other group gets SIGTERM when it has lost its parent.
+//  3. If the command has succeeded, its daemons are no part of the job.
+//  4. After a loss, or the death of the holder, all descendants are stopped.
+//
+// Neither process protects against a pause of the whole machine; the fencing token covers that case.
 package lockrun

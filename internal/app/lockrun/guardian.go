@@ -64,5 +64,8 @@ func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send fu
 		w.logf("the command was stopped: %s", w.lost)
 		return report{Kind: reportFailed, Status: exit.Lost}
 	}
+	if w.aborted { // The command had no chance to handle this Ctrl-C.
+		return report{Kind: reportDone, Status: interruptedStatus}
+	}
 	return report{Kind: reportDone, Status: p.status()}
 }

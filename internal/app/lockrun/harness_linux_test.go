@@ -28,6 +28,9 @@ func TestMain(m *testing.M) {
 		syscall.Exit(Guard()) // With the race detector, os.Exit would sleep for a second.
 	case name == "hold":
 		syscall.Exit(holdMain())
+	case name == "observer":
+		observerMain()
+		syscall.Exit(0)
 	case name == "step":
 		stepMain()
 		syscall.Exit(0)
@@ -95,7 +98,30 @@ func stepMain() {
 	fmt.Fprintln(out, s)
 }
 
-// script is a bash script in its own session, which can use the programs hold and step.
+// observerMain runs a step, and reports if that has been stopped.
+func observerMain() {
+	listen([]os.Signal{syscall.SIGTERM})
+	step := exec.Command("step")
+	step.ExtraFiles = []*os.File{os.Stdout}
+	if err := step.Start(); err != nil {
+		panic(err)
+	}
+	var status syscall.WaitStatus
+	syscall.Wait4(step.Process.Pid, &status, syscall.WUNTRACED|syscall.WCONTINUED, nil)
+	if !status.Exited() {
+		fmt.Println("stopped")
+	}
+}
+
+// state returns the letter for the state of a process, or "" if it does not exist.
+func state(pid int) string {
+	if _, fields := stat(pid); len(fields) > 0 {
+		return fields[0]
+	}
+	return ""
+}
+
+// script is a bash script in its own session, which can use the programs hold, step and observer.
 type script struct {
 	*testing.T
 	cmd      *exec.Cmd
@@ -112,7 +138,7 @@ func newScript(t *testing.T, terminal bool, text string) *script {
 	dir := t.TempDir()
 	s := &script{T: t, cmd: exec.Command("bash", "-c", text)}
 	self, err := os.Executable()
-	s.check(errors.Join(err, os.Symlink(self, dir+"/hold"), os.Symlink(self, dir+"/step")))
+	s.check(errors.Join(err, os.Symlink(self, dir+"/hold"), os.Symlink(self, dir+"/step"), os.Symlink(self, dir+"/observer")))
 	s.cmd.Dir, s.cmd.Env = dir, []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: terminal}
 	if terminal {
@@ -154,6 +180,7 @@ func (s *script) start() *script {
 	s.check(s.cmd.Start())
 	in.Close()
 	s.Cleanup(func() { syscall.Kill(-s.cmd.Process.Pid, syscall.SIGKILL); s.cmd.Wait() })
+	s.Cleanup(func() { s.tryFeed("") }) // ends the daemon of a failed test
 	out.SetReadDeadline(time.Now().Add(30 * time.Second))
 	s.out = bufio.NewReader(out)
 	_, err := fmt.Fscanln(s.out, &s.holder)
@@ -182,6 +209,44 @@ func (s *script) guardian() (pid int) {
 		return pid != 0
 	})
 	return pid
+}
+
+// write creates a file in the script's directory.
+func (s *script) write(name, text string) {
+	s.check(os.WriteFile(filepath.Join(s.cmd.Dir, name), []byte(text), 0o600))
+}
+
+// feed writes a line to the script's named pipe fifo, once that has a reader.
+func (s *script) feed(line string) {
+	s.Helper()
+	s.await("a reader of the named pipe", func() bool { return s.tryFeed(line) == nil })
+}
+
+func (s *script) tryFeed(line string) error {
+	fifo, err := os.OpenFile(filepath.Join(s.cmd.Dir, "fifo"), os.O_WRONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer fifo.Close()
+	_, err = fmt.Fprintln(fifo, line)
+	return err
+}
+
+// interrupt presses Ctrl-C, or sends SIGINT to the holder if there is no terminal.
+func (s *script) interrupt() {
+	if s.keyboard != nil {
+		s.keyboard.WriteString("\x03")
+	} else {
+		syscall.Kill(s.holder, syscall.SIGINT)
+	}
+}
+
+// prints checks the script's next line.
+func (s *script) prints(want string) {
+	s.Helper()
+	if got, err := s.out.ReadString('\n'); got != want+"\n" {
+		s.Fatalf("printed %q, want %q; error %v", got, want, err)
+	}
 }
 
 // ends waits until all processes have exited, and checks the words that they have printed.

@@ -140,7 +140,7 @@ func (j *holder) killUnguarded(guardian *process, command int) int {
 		syscall.Kill(command, syscall.SIGKILL)
 	}
 	<-guardian.exited
-	for guardian.kill(); len(guardian.remaining()) > 0; guardian.kill() {
+	for guardian.kill(); len(guardian.leftovers()) > 0; guardian.kill() {
 		time.Sleep(pollInterval)
 	}
 	j.log.print(fmt.Sprintf("the command was killed, because its parent process %s ended with status %d", guardianName, guardian.status()))
@@ -180,10 +180,11 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	if j.terminal && j.witness == nil { // These most likely come from the keyboard.
 		delivered = append(delivered, syscall.SIGINT, syscall.SIGQUIT)
 	}
+	hungUp := j.terminal && !onTerminal()
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
 		j.interrupted = j.interrupted || s == syscall.SIGINT
-		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s)})
+		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), HungUp: hungUp})
 	}
 }
 

@@ -20,7 +20,7 @@ var jobs = map[string]string{
 	"nested":      `hold sh -c 'hold sh -c "step once; echo next" >/dev/null; echo next'`,
 }
 
-// The whole job gets one signal, and the lock outlasts its cleanup.
+// The step gets one signal, and the lock outlasts its cleanup.
 func TestCancelledJob(t *testing.T) {
 	for name, job := range jobs {
 		eachMode(t, name, func(t *testing.T, terminal bool) {
@@ -48,7 +48,7 @@ func TestSignalToTheGroup(t *testing.T) {
 }
 
 func TestSignalToTheGuardian(t *testing.T) {
-	for signal, want := range map[syscall.Signal]string{syscall.SIGHUP: "hangup released 129", syscall.SIGKILL: "released 137"} {
+	for signal, want := range map[syscall.Signal]string{syscall.SIGHUP: "terminated released 129", syscall.SIGKILL: "released 137"} {
 		eachMode(t, signal.String(), func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, jobs["orphan"]+"; echo $?").start()
 			syscall.Kill(s.guardian(), signal)
@@ -115,14 +115,15 @@ func TestStoppedGuardian(t *testing.T) {
 func TestCtrlC(t *testing.T) {
 	for name, x := range map[string]struct{ job, want string }{
 		"background":  {`hold sh -c 'trap "exit 130" INT; step once & wait'`, "terminated released"},
-		"other group": {`hold sh -c 'setsid -f step once; exec sleep 100'`, "interrupt released"},
+		"other group": {`hold sh -c 'setsid -f step once; exec sleep 100'`, "terminated released"},
 		"nested":      {`hold hold sh -c 'trap "exit 130" INT; step once'`, "interrupt released released"},
+		"own group":   {`hold timeout 100 step`, "interrupt released caller 0"},
 		"handled":     {`hold step once`, "interrupt released caller 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newScript(t, true, x.job+"; echo caller $?").start()
-			s.keyboard.WriteString("\x03")
+			s.interrupt()
 			s.ends(x.want)
 		})
 	}
@@ -153,7 +154,7 @@ func TestAsProcessOne(t *testing.T) {
 	longtest.Need(t, "unshare")
 	for signal, want := range map[syscall.Signal]string{syscall.SIGTERM: "terminated released 143", syscall.SIGINT: "interrupt released 130"} {
 		eachMode(t, signal.String(), func(t *testing.T, terminal bool) {
-			s := newScript(t, terminal, `unshare --pid --fork --mount-proc hold sh -c 'trap "exit 130" INT; setsid -w step once; :'; echo $?`).start()
+			s := newScript(t, terminal, `unshare --pid --fork --mount-proc hold sh -c 'trap "exit 130" INT; step once; :'; echo $?`).start()
 			table := children()
 			unshare := table[s.cmd.Process.Pid][0]
 			table[unshare.pid][0].signal(signal)

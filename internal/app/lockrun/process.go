@@ -7,15 +7,12 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-const (
-	// pollInterval is the time between two checks for the end of processes that are not children.
-	pollInterval = 20 * time.Millisecond
-	// stopTimeout bounds a broadcast's wait for processes to stop. A child that is forked later misses the
-	// signal, but remains part of the job.
-	stopTimeout = 40 * time.Millisecond
-)
+// pollInterval is the time between two checks for the end of processes that are not children.
+const pollInterval = 20 * time.Millisecond
 
 // process is a running command and its descendants.
 //
@@ -29,15 +26,25 @@ type process struct {
 	tree tree
 	// sharedGroup is the process group from which the command was started. It also has unrelated members.
 	sharedGroup int
+	session     int                // the session from which the command was started
 	exited      chan struct{}      // closed when the command has exited
 	ended       chan struct{}      // closed when its descendants have exited too
 	result      syscall.WaitStatus // set before exited is closed
 	adoptErr    error              // why this process cannot adopt orphans, or nil
+
+	// terminated has the groups, other than the command's, that have got SIGTERM.
+	terminated map[int]bool
+	// cleaning has the start times, by PID, of the processes that may be handling a terminating signal.
+	cleaning map[int]string
+	// sparing is set while the command's daemons are no part of the job.
+	sparing bool
 }
 
 // start starts a command, which must have a SysProcAttr.
 func start(cmd *exec.Cmd) (*process, error) {
-	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{})}
+	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
+		terminated: map[int]bool{}, cleaning: map[int]string{}}
+	p.session, _ = unix.Getsid(0) // cannot fail for the calling process
 	p.adoptErr = adoptOrphans()
 	started := make(chan error)
 	go func() {
@@ -103,82 +110,32 @@ func (p *process) groupEnded() bool {
 	return p.hasExited() && p.adoptErr == nil && hasTable() && !slices.ContainsFunc(p.tree.members(nil, nil), inGroup)
 }
 
-// broadcast sends s once to the command and to each descendant, and resumes stopped ones. If delivered is set, it
-// omits the shared group. It also omits the job of a nested holder, which forwards the signal itself.
-//
-// A signal to a group includes a child that is just being forked. The members of the shared group must be
-// signaled one by one, so they are stopped first. Parents get s before their children and resume after them,
-// so that a script does not go on to its next step.
-func (p *process) broadcast(s syscall.Signal, delivered bool) {
-	// The command's own group is stopped before the process table is read. If it has got s from elsewhere too,
-	// as under systemd, it then has no time to start a cleanup that this copy would end.
-	if p.cmd.SysProcAttr.Setpgid {
-		p.signal(syscall.SIGSTOP)
-		defer p.signal(syscall.SIGCONT)
-	}
-	deadline := time.Now().Add(stopTimeout)
-	members := p.visit(isHelper, func(r descendant) bool {
-		return r.group == p.sharedGroup && !delivered && r.stop(deadline) != syscall.EPERM
-	})
-	if len(members) == 0 && (p.cmd.SysProcAttr.Setpgid || !delivered) { // There may be no process table.
-		p.signal(s)
-		p.signal(syscall.SIGCONT)
-	}
-	var groups []int
-	for _, r := range members {
-		switch {
-		case r.group != p.sharedGroup && r.group > 1: // kill(2) gives 0 and -1 other meanings.
-			if !slices.Contains(groups, r.group) {
-				groups = append(groups, r.group)
-				syscall.Kill(-r.group, s)
-			}
-		case !delivered:
-			r.signal(s)
-		}
-	}
-	for _, r := range slices.Backward(members) {
-		r.signal(syscall.SIGCONT)
-	}
-}
-
-// terminateBackground sends SIGTERM to the descendants that a script has started with &, which ignore Ctrl-C.
-func (p *process) terminateBackground() {
-	for _, r := range p.tree.members(nil, isHelper) {
-		if r.background {
-			r.signal(syscall.SIGTERM)
-		}
-	}
-}
-
-// kill kills the command and its descendants, even if the command has already exited. It stops all of
-// them first, so that none reacts to the death of another. Only SIGKILL cancels a fork in progress.
+// kill kills the command and its descendants, even if the command has already exited.
 func (p *process) kill() {
-	p.visit(nil, func(r descendant) bool { return r.signal(syscall.SIGSTOP) != syscall.EPERM })
-	p.visit(nil, func(r descendant) bool { return r.signal(syscall.SIGKILL) != syscall.EPERM })
+	p.killMembers(nil)
 	p.signal(syscall.SIGKILL)
 }
 
-// visit calls signal once for each member of the tree, parents first, and returns the members. It reads the process
-// table again as long as signal reports that it has reached a process, which may have forked meanwhile.
-func (p *process) visit(omit, signal func(descendant) bool) (all []descendant) {
+// killMembers kills the members of the tree, except the subtrees that omit selects. It stops all of
+// them first, so that none reacts to the death of another. Only SIGKILL cancels a fork in progress.
+func (p *process) killMembers(omit func(descendant) bool) {
+	p.signalMembers(syscall.SIGSTOP, omit)
+	p.signalMembers(syscall.SIGKILL, omit)
+}
+
+// signalMembers sends s once to each member, parents first. It reads the process table again as
+// long as it has reached a process, which may have forked meanwhile.
+func (p *process) signalMembers(s syscall.Signal, omit func(descendant) bool) {
 	known := map[int]bool{}
 	for more := true; more; {
 		more = false
 		for _, r := range p.tree.members(known, omit) {
 			known[r.pid] = true
-			all = append(all, r)
-			more = signal(r) || more
+			if r.signal(s) != syscall.EPERM {
+				more = true
+			}
 		}
 	}
-	return all
-}
-
-// remaining returns the PIDs of the members of the tree.
-func (p *process) remaining() (pids []int) {
-	for _, r := range p.tree.members(nil, nil) {
-		pids = append(pids, r.pid)
-	}
-	return pids
 }
 
 // signaled reports whether a signal has ended the command, which must have exited.

@@ -2,13 +2,14 @@ package lockrun
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"os"
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,16 +35,6 @@ func executable() (string, error) {
 // setName sets the name of this process in the process list, if it can.
 func setName(name string) { os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
-// descendant identifies a process. The start time distinguishes it from a later process with the
-// same PID.
-type descendant struct {
-	pid, parent, group int
-	began              string
-	// background is set if the process ignores SIGINT and does not die of SIGQUIT. A shell ignores both for
-	// a command with &, and some runtimes then install a handler for SIGQUIT.
-	background bool
-}
-
 // isHelper reports whether r is a guardian or a witness.
 func isHelper(r descendant) bool {
 	environ, _ := os.ReadFile("/proc/" + strconv.Itoa(r.pid) + "/environ") // empty for another user's process
@@ -57,15 +48,6 @@ func (r descendant) signal(s syscall.Signal) error {
 		return syscall.ESRCH
 	}
 	return syscall.Kill(r.pid, s)
-}
-
-// stop sends SIGSTOP, and waits until a fork in progress has completed or the deadline has passed.
-func (r descendant) stop(deadline time.Time) error {
-	err := r.signal(syscall.SIGSTOP)
-	for err == nil && state(r.pid) == "R" && time.Now().Before(deadline) {
-		time.Sleep(time.Millisecond)
-	}
-	return err
 }
 
 // tree is the set of this process's descendants, except those that it inherited through exec.
@@ -108,6 +90,12 @@ func hasTable() bool {
 	return self == strconv.Itoa(os.Getpid())
 }
 
+// inTable reports whether the process table shows a process. The mount option hidepid hides those of other users.
+func inTable(pid int) bool {
+	_, found := lookUp(pid)
+	return found && hasTable()
+}
+
 // children returns the process table, indexed by parent PID.
 func children() map[int][]descendant {
 	table := map[int][]descendant{}
@@ -129,43 +117,33 @@ func children() map[int][]descendant {
 const (
 	statParent  = 1
 	statGroup   = 2
+	statSession = 3
 	statBegan   = 19
 	statIgnored = 30 // a bit for each ignored signal
 	statCaught  = 31 // a bit for each signal with a handler
 )
 
-// stat returns the fields of /proc/PID/stat after the command name, or nil if there is no such
-// process.
-func stat(pid string) [][]byte {
-	line, err := os.ReadFile("/proc/" + pid + "/stat")
-	if err != nil {
-		return nil
+// stat returns the command name in /proc/PID/stat and the fields after it, or no fields if there is no such process.
+func stat(pid int) (name string, fields []string) {
+	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	first, last := bytes.IndexByte(line, '('), bytes.LastIndexByte(line, ')')
+	if err != nil || last <= first {
+		return "", nil
 	}
-	return bytes.Fields(line[bytes.LastIndexByte(line, ')')+1:])
-}
-
-// state returns the letter for the state of a process, or "" if it does not exist.
-func state(pid int) string {
-	if fields := stat(strconv.Itoa(pid)); len(fields) > 0 {
-		return string(fields[0])
-	}
-	return ""
+	return string(line[first+1 : last]), strings.Fields(string(line[last+1:]))
 }
 
 func lookUp(pid int) (descendant, bool) {
-	fields := stat(strconv.Itoa(pid))
+	name, fields := stat(pid)
 	if len(fields) <= statCaught {
 		return descendant{}, false
 	}
-	parent, err1 := strconv.Atoi(string(fields[statParent]))
-	group, err2 := strconv.Atoi(string(fields[statGroup]))
-	ignored, caught := fields[statIgnored], fields[statCaught]
-	background := inMask(ignored, syscall.SIGINT) && (inMask(ignored, syscall.SIGQUIT) || inMask(caught, syscall.SIGQUIT))
-	return descendant{pid, parent, group, string(fields[statBegan]), background}, err1 == nil && err2 == nil
-}
-
-// inMask reports whether a decimal signal mask contains s.
-func inMask(field []byte, s syscall.Signal) bool {
-	mask, err := strconv.ParseUint(string(field), 10, 64)
-	return err == nil && mask&(1<<(s-1)) != 0
+	parent, parentErr := strconv.Atoi(fields[statParent])
+	group, groupErr := strconv.Atoi(fields[statGroup])
+	session, sessionErr := strconv.Atoi(fields[statSession])
+	ignored, _ := strconv.ParseUint(fields[statIgnored], 10, 64) // empty if malformed
+	caught, _ := strconv.ParseUint(fields[statCaught], 10, 64)
+	r := descendant{pid: pid, parent: parent, group: group, session: session, name: name, began: fields[statBegan],
+		ignored: signalSet(ignored), caught: signalSet(caught)}
+	return r, errors.Join(parentErr, groupErr, sessionErr) == nil
 }

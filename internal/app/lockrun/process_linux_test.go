@@ -19,7 +19,7 @@ func TestKillReachesOrphans(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", group ", group), func(t *testing.T) {
 				p, out := shell(t, group, script)
 				out.ReadString('\n')
-				p.broadcast(syscall.SIGTERM, false)
+				p.terminateAll(false)
 				<-p.exited
 				p.kill()
 				if _, err := io.ReadAll(out); err != nil {
@@ -37,6 +37,19 @@ func TestKillDuringForks(t *testing.T) {
 	p.kill()
 	if _, err := io.ReadAll(out); err != nil {
 		t.Error(err)
+	}
+}
+
+// The members of the shared group are signaled singly, while they keep forking.
+func TestForwardDuringForks(t *testing.T) {
+	for range 10 {
+		p, out := shell(t, false, `for a in 1 2 3 4; do (echo; for b in 1 2 3 4 5 6 7 8; do sleep 40 & done; wait) & done; wait`)
+		out.ReadString('\n')
+		p.forward(syscall.SIGTERM, false)
+		if _, err := io.ReadAll(out); err != nil {
+			t.Fatal(err)
+		}
+		<-p.ended
 	}
 }
 

@@ -5,28 +5,22 @@ package lockrun
 import (
 	"os"
 	"syscall"
-	"time"
 )
 
 // attributes optionally gives the command its own process group. On this platform the command does
 // not die with its parent.
 func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: group} }
 
-// descendant is a placeholder, because this platform offers no process table. On a terminal only
-// the command is stopped, and otherwise its process group.
-type descendant struct {
-	pid, group int
-	background bool
-}
-
 func (descendant) signal(syscall.Signal) error { return nil }
-func (descendant) stop(time.Time) error        { return nil }
 
+// tree is always empty, because this platform offers no process table. On a terminal only
+// the command is stopped, and otherwise its process group.
 type tree struct{}
 
 func adoptOrphans() error         { return nil }
 func newTree() tree               { return tree{} }
 func hasTable() bool              { return false }
+func inTable(int) bool            { return false }
 func isHelper(descendant) bool    { return false }
 func executable() (string, error) { return os.Executable() }
 func setName(string)              {}

@@ -58,7 +58,7 @@ func TestKillReachesWhatIsLeft(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `(trap "" TERM; echo ready; sleep 600; sleep 600) & wait`)
 		out.ReadString('\n')
-		p.broadcast(syscall.SIGTERM, false)
+		p.terminateAll(false)
 		<-p.exited
 		p.kill()
 		if _, err := io.ReadAll(out); err != nil {
@@ -76,7 +76,7 @@ func TestOtherGroupsGoToo(t *testing.T) {
 		for _, trap := range []string{"", `trap "" TERM; `} {
 			p, out := shell(t, group, `timeout 600 sh -c '`+trap+`echo; sleep 1; sleep 1; echo bad' & wait`)
 			out.ReadString('\n')
-			p.broadcast(syscall.SIGTERM, false)
+			p.terminateAll(false)
 			<-p.exited
 			p.kill()
 			if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
@@ -91,7 +91,7 @@ func TestTerminateReachesStopped(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `trap "echo bye; exit 5" TERM; echo ready; kill -STOP $$; while :; do sleep 0.01; done`)
 		out.ReadString('\n')
-		p.broadcast(syscall.SIGTERM, false)
+		p.terminateAll(false)
 		<-p.exited
 		if rest, _ := io.ReadAll(out); !strings.HasPrefix(string(rest), "bye") || p.status() != 5 {
 			t.Errorf("group %t: %q, status %d", group, rest, p.status())

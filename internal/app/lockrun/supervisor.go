@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// noticeDelay is how long the rest of a cancelled job may outlive the command before the user is told.
-	noticeDelay = 5 * time.Second
 	// repeatWindow is the time within which a repeated terminating signal is dropped, because it would end the
 	// cleanup that the first has started. timeout(1) and systemd cause such copies.
 	repeatWindow = 200 * time.Millisecond
@@ -21,13 +19,19 @@ const (
 // job is the supervisor's view of a process.
 type job interface {
 	signal(syscall.Signal)
-	broadcast(s syscall.Signal, delivered bool)
+	forward(s syscall.Signal, delivered bool)
+	terminateAll(forwarded bool)
+	terminateOrphans()
 	terminateBackground()
+	spareDaemons()
+	killLeftovers()
 	kill()
 	exit() <-chan struct{} // closed when the command has exited
 	end() <-chan struct{}  // closed when the whole job has exited
 	signaled() bool
-	remaining() []int
+	status() int
+	leftovers() []descendant
+	onlyDaemonsRemain() bool
 }
 
 // supervisor decides, in the guardian, which signals a job gets and when it has ended.
@@ -42,7 +46,11 @@ type supervisor struct {
 	graceEnds   time.Time      // zero before a loss
 	termAt      *time.Timer
 	killAt      *time.Timer
-	noticeAt    <-chan time.Time
+	// hangupWithheld is set if the last terminating signal was a SIGHUP that only the command has got.
+	hangupWithheld bool
+	// aborted is set once SIGINT has killed the leftovers.
+	aborted bool
+	wait    leftoverWait
 }
 
 func newSupervisor(spec jobSpec, p job, send func(any)) *supervisor {
@@ -93,7 +101,7 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 		case s := <-signals:
 			// Until the guardian has its own session, it gets the keyboard's signals together with the holder.
 			if !w.spec.Terminal || !slices.Contains(keys, s) {
-				w.pass(s.(syscall.Signal), false)
+				w.pass(event{Signal: s.(syscall.Signal)})
 			}
 		case <-w.termAt.C:
 			w.lose(w.notRenewed())
@@ -102,8 +110,14 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 			if w.stopping() {
 				w.p.kill()
 			}
-		case <-w.noticeAt:
-			w.logf("the command has exited; keeping the %s until its remaining processes %v have ended", w.spec.Noun, w.p.remaining())
+		case <-w.wait.pollAt:
+			if w.pollLeftovers() {
+				return true
+			}
+		case <-w.wait.hangupAt:
+			w.cancel(syscall.SIGTERM, false)
+		case <-w.wait.noticeAt:
+			w.nameLeftovers()
 		}
 	}
 }
@@ -116,26 +130,10 @@ func (w *supervisor) handle(e event) (done bool) {
 	case eventLost:
 		w.lose(e.Reason)
 	case eventSignal:
-		w.pass(e.Signal, e.Delivered)
+		w.pass(e)
 	case eventForwarded:
 		return w.commandExited()
 	}
-	return false
-}
-
-// commandExited reports whether the exit was a normal one. The processes that it leaves behind are then no part of the job.
-func (w *supervisor) commandExited() (normal bool) {
-	switch {
-	case w.stopping():
-		return false
-	case w.cancelled == 0 && !w.p.signaled():
-		return true
-	case w.cancelled == 0: // The command alone was killed.
-		w.cancel(syscall.SIGTERM, false)
-	case slices.Contains(keys, os.Signal(w.cancelled)):
-		w.p.terminateBackground()
-	}
-	w.noticeAt = time.After(noticeDelay)
 	return false
 }
 
@@ -170,6 +168,9 @@ func (w *supervisor) lose(why string) {
 	}
 	w.lost = why
 	w.termAt.Stop()
+	if w.stopping() {
+		w.wait = leftoverWait{}
+	}
 	left := w.untilKill()
 	switch {
 	case w.spec.OnLost == Continue:
@@ -180,31 +181,44 @@ func (w *supervisor) lose(why string) {
 	default:
 		w.graceEnds = time.Now().Add(min(left, w.spec.Grace))
 		w.killAt.Reset(time.Until(w.graceEnds))
-		if !w.gotWithin(syscall.SIGTERM, w.spec.Grace) { // Otherwise it is already cleaning up.
-			w.cancel(syscall.SIGTERM, false)
-		}
+		w.p.terminateAll(w.gotWithin(syscall.SIGTERM, w.spec.Grace)) // A second SIGTERM would end a cleanup.
 		w.logf("%s; stopping the command", why)
 	}
 }
 
-// pass forwards a signal to the job.
-func (w *supervisor) pass(s syscall.Signal, delivered bool) {
+// pass forwards the signal of e to the job.
+func (w *supervisor) pass(e event) {
+	s := e.Signal
+	mayReload := s == syscall.SIGHUP && !e.Delivered && !e.HungUp && !w.wait.active()
 	switch {
 	case s == syscall.SIGCONT:
 		w.resume()
 	case s == syscall.SIGTERM && w.stopping(): // It has got one. In an outage, an outer holder sends another.
 	case s != syscall.SIGHUP && w.gotWithin(s, repeatWindow): // Each SIGHUP may ask for a reload.
+	case s == syscall.SIGINT && w.wait.active() && time.Since(w.cancelledAt) > repeatWindow:
+		w.abort()
+	case mayReload && w.spec.Terminal:
+		w.p.signal(s)
+		w.cancelled, w.cancelledAt = s, time.Now()
+		w.hangupWithheld = true
 	case slices.Contains(ending, os.Signal(s)):
-		w.cancel(s, delivered)
+		w.cancel(s, e.Delivered)
 	default:
 		w.p.signal(s)
 	}
 }
 
-// cancel sends a terminating signal to the whole job.
+// cancel forwards a terminating signal to the command's group.
 func (w *supervisor) cancel(s syscall.Signal, delivered bool) {
-	w.p.broadcast(s, delivered)
+	w.p.forward(s, delivered)
 	w.cancelled, w.cancelledAt = s, time.Now()
+	w.hangupWithheld = false
+	switch {
+	case s == syscall.SIGTERM:
+		w.wait.hangupAt = nil
+	case s == syscall.SIGHUP && w.wait.active() && w.wait.hangupAt == nil:
+		w.wait.hangupAt = time.After(hangupDelay)
+	}
 }
 
 // gotWithin reports whether the job's last terminating signal was s, at most d ago.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,9 @@ type recorder struct {
 	began         time.Time
 	exited, ended chan struct{}
 	finish        func() // closes ended
-	crashed       bool   // a signal has ended the command
+	code          int    // the command's status
+	sparing       bool
+	stepsEnded    atomic.Bool
 	events        chan event
 	actions       []string
 }
@@ -25,14 +28,27 @@ func (r *recorder) note(what string) {
 	r.actions = append(r.actions, fmt.Sprintf("%s@%g", what, time.Since(r.began).Seconds()))
 }
 
-func (r *recorder) signal(s syscall.Signal)            { r.note("command:" + s.String()) }
-func (r *recorder) broadcast(s syscall.Signal, _ bool) { r.note(s.String()) }
-func (r *recorder) terminateBackground()               { r.note("background") }
-func (r *recorder) exit() <-chan struct{}              { return r.exited }
-func (r *recorder) end() <-chan struct{}               { return r.ended }
-func (r *recorder) signaled() bool                     { return r.crashed }
-func (r *recorder) remaining() []int                   { r.note("notice"); return nil }
-func (r *recorder) kill()                              { r.note("kill"); r.finish() }
+func (r *recorder) signal(s syscall.Signal)          { r.note("command:" + s.String()) }
+func (r *recorder) forward(s syscall.Signal, _ bool) { r.note(s.String()) }
+func (r *recorder) terminateBackground()             { r.note("background") }
+func (r *recorder) exit() <-chan struct{}            { return r.exited }
+func (r *recorder) end() <-chan struct{}             { return r.ended }
+func (r *recorder) signaled() bool                   { return r.code > 128 }
+func (r *recorder) status() int                      { return r.code }
+func (r *recorder) leftovers() []descendant          { r.note("notice"); return nil }
+func (r *recorder) terminateOrphans()                {}
+func (r *recorder) spareDaemons()                    { r.sparing = true }
+func (r *recorder) onlyDaemonsRemain() bool          { return r.sparing && r.stepsEnded.Load() }
+func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }
+func (r *recorder) kill()                            { r.note("kill"); r.finish() }
+
+func (r *recorder) terminateAll(forwarded bool) {
+	if forwarded {
+		r.note("other-groups")
+	} else {
+		r.note("terminated")
+	}
+}
 
 // send acts as the holder.
 func (r *recorder) send(message any) {
@@ -55,8 +71,10 @@ func (r *recorder) play(script string, ttl time.Duration) {
 			r.events <- event{Kind: eventRenewed, Expiry: instantOf(time.Now().Add(-time.Hour))}
 		case "lose":
 			r.events <- event{Kind: eventLost, Reason: "broken"}
-		case "exit", "crash":
-			r.crashed = what == "crash"
+		case "steps-end":
+			r.stepsEnded.Store(true)
+		case "exit", "fail", "crash", "pipe":
+			r.code = map[string]int{"fail": 1, "crash": 137, "pipe": 141}[what]
 			close(r.exited)
 		case "end":
 			r.finish()
@@ -97,15 +115,30 @@ func TestSupervisor(t *testing.T) {
 		"suspend":                  {Term, "suspend@2", "kill@2 lost@2"},
 		"suspend during the grace": {Term, "lose@1 suspend@2", "terminated@1 kill@2 lost@2"},
 		"normal exit":              {Term, "usr1@1 cont@1 exit@2", "command:user defined signal 1@1 command:continued@1 done@2"},
-		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 done@6.9"},
-		"long cleanup":             {Term, "term@1 crash@2 renew@20 end@40", "terminated@1 notice@7 done@40"},
-		"interrupted":              {Term, "int@1 crash@2 end@3", "interrupt@1 background@2 done@3"},
-		"command alone killed":     {Term, "crash@2 end@3", "terminated@2 done@3"},
-		"loss during a cleanup":    {Term, "term@1 lose@6", "terminated@1 kill@11 lost@11"},
+		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 notice@3 done@6.9"},
+		"long cleanup":             {Term, "term@1 crash@2 renew@20 end@40", "terminated@1 notice@3 done@40"},
+		"interrupted":              {Term, "int@1 crash@2 end@2.9", "interrupt@1 background@2 done@2.9"},
+		"command alone killed":     {Term, "crash@2 end@2.9", "terminated@2 done@2.9"},
+		"loss during a cleanup":    {Term, "term@1 lose@6", "terminated@1 other-groups@6 kill@11 lost@11"},
 		"loss long after a signal": {Term, "term@1 lose@7", "terminated@1 terminated@7 kill@12 lost@12"},
 		"signal during the grace":  {Term, "lose@1 term@2", "terminated@1 kill@6 lost@6"},
 		"repeated signal":          {Term, "term@1 term@1.2 term@1.25 end@2", "terminated@1 terminated@1.25 done@2"},
 		"repeated reload":          {Term, "hup@1 hup@1.125 end@2", "hangup@1 hangup@1.125 done@2"},
+		"hangup obeyed":            {Term, "hup@1 fail@2 end@6.9", "hangup@1 notice@3 done@6.9"},
+		"hangup ignored":           {Term, "hup@1 fail@2 end@7.1", "hangup@1 notice@3 terminated@7 done@7.1"},
+		"hangup during the wait":   {Term, "term@1 fail@2 hup@4 end@10", "terminated@1 notice@3 hangup@4 terminated@9 done@10"},
+		"SIGTERM after a hangup":   {Term, "hup@1 fail@2 term@4 end@10", "hangup@1 notice@3 terminated@4 done@10"},
+		"reload":                   {Term, "hup@1 steps-end@2 exit@20", "hangup@1 done@20"},
+		"daemon detaches in time":  {Term, "int@1 exit@2 steps-end@2.49", "interrupt@1 done@2.5"},
+		"daemon detaches too late": {Term, "int@1 exit@2 end@2.51", "interrupt@1 background@2.5 done@2.51"},
+		"failure spares no daemon": {Term, "steps-end@0 term@1 fail@2 end@2.5", "terminated@1 done@2.5"},
+		"closed output":            {Term, "steps-end@0 pipe@2", "done@2"},
+		"cancelled, closed output": {Term, "steps-end@0 term@1 pipe@2 end@2.5", "terminated@1 done@2.5"},
+		"loss spares no daemon":    {Term, "term@1 exit@2 lose@2.25 steps-end@3", "terminated@1 other-groups@2.25 kill@7.25 lost@7.25"},
+		"Ctrl-C in a shutdown":     {Term, "int@1 int@9 end@10", "interrupt@1 interrupt@9 done@10"},
+		"copy of Ctrl-C":           {Term, "int@1 fail@1.125 int@1.2 end@2", "interrupt@1 background@1.125 done@2"},
+		"late copy of SIGINT":      {Term, "crash@1 int@1.125 end@1.5", "terminated@1 interrupt@1.125 done@1.5"},
+		"second Ctrl-C":            {Term, "int@1 fail@1.125 int@1.25", "interrupt@1 background@1.125 notice@1.25 kill-leftovers@1.25 done@1.25"},
 		"holder dies":              {Term, "holder-dies@2", "kill@2 done@2"},
 		"holder dies, continue":    {Continue, "holder-dies@2", "done@2"},
 	} {
@@ -133,5 +166,13 @@ func TestSupervisorResume(t *testing.T) {
 				t.Errorf("after %v: %v, want %s", stopped, r.actions, want)
 			}
 		})
+	}
+}
+
+func TestListed(t *testing.T) {
+	for count, want := range map[int]string{0: "", 2: ": sh (7), sh (7)", namesMax + 3: ": " + strings.Repeat("sh (7), ", namesMax) + "and 3 more"} {
+		if got := listed(slices.Repeat([]descendant{{pid: 7, name: "sh"}}, count)); got != want {
+			t.Errorf("%d processes: %q, want %q", count, got, want)
+		}
 	}
 }
