@@ -204,11 +204,14 @@ type LockHeld struct {
 	write
 	Name  []byte
 	Token Timestamp
+	// Owner, unless it is empty, is the owner of the hold. An intent then blocks the operation only if it may end the hold.
+	// The operation protects nothing afterwards, so it must not be part of a Multi.
+	Owner []byte `codec:"-" since:"8"`
 }
 
 func (*LockHeld) Kind() Kind     { return KindLockHeld }
 func (o *LockHeld) Target() Name { return Lock(o.Name) }
-func (o *LockHeld) size() int    { return headBytes + len(o.Name) }
+func (o *LockHeld) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
 
 // LeaseHeld is the condition HOLDER of LOCK and UNLOCK. Like LockHeld, it changes nothing but counts as a
 // write. Result: Done if the lease's record exists and has the binding, even if it is sealed. The status

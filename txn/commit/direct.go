@@ -14,8 +14,8 @@ type Known struct {
 	Txn
 	Ops     []op.Op
 	Watches []op.ReadVersion
-	// Latched lets the parts wait for intents. Others get a conflict on latched keys, so they cannot be waiting for
-	// this transaction.
+	// Latched lets the parts wait for intents. The transactions of these intents cannot be waiting for this one, because
+	// a commit without latches gets a conflict instead, in its prewrites, its validation and its check of holds.
 	Latched bool
 	// BusyPrimary is set if other transactions write the key of the first write at the same time.
 	BusyPrimary bool

@@ -36,13 +36,19 @@ func (d *Driver) Validate(ctx context.Context, id op.TxnID, reads *ReadSet, at o
 }
 
 // checkHolds returns ErrConflict unless the tokens still hold their locks. A token never returns, so each has also held
-// its lock at every timestamp since it was first checked (tests/model/holds.pml). The checks wait for intents on the
-// locks, whose transactions may in turn wait for the caller's, so ctx must have a deadline.
+// its lock at every timestamp since it was first checked (tests/model/holds.pml).
+//
+// The caller has intents, for which the transaction of an intent on a lock may be waiting. So a check does not wait: it
+// passes an intent that keeps the hold, and conflicts with any other.
 func (d *Driver) checkHolds(ctx context.Context, holds []op.Op) error {
 	if len(holds) == 0 {
 		return nil
 	}
-	for i, out := range d.router.Do(ctx, holds) {
+	send := d.router.Try
+	if op.MinVersion(holds[0]) < op.V8 { // A check without the owner would conflict with every extension. ctx ends a deadlock.
+		send = d.router.Do
+	}
+	for i, out := range send(ctx, holds) {
 		if err := partError(&out); err != nil {
 			return err
 		}

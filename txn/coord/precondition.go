@@ -46,16 +46,20 @@ func (t *tx) deferHold(ctx context.Context, precondition op.Op) (held, decided b
 			return false, false, err
 		}
 	}
-	held, version, err := t.heldInSnapshot(ctx, o)
-	if err != nil || !held {
+	hold, version, err := t.holdInSnapshot(ctx, o)
+	if err != nil || hold == nil {
 		// Another transaction may still commit the grant of a token that is newer than the lock's version.
 		return false, version >= o.Token, err
 	}
 	if t.holds == nil {
 		t.holds = map[heldLock]*op.LockHeld{}
 	}
-	t.holds[id] = o
-	t.set.bytes += nameBytes + 2*len(o.Name)
+	check := *o
+	if t.rules >= op.V8 {
+		check.Owner = slices.Clone(hold.Owner)
+	}
+	t.holds[id] = &check
+	t.set.bytes += nameBytes + 2*len(o.Name) + len(check.Owner)
 	return true, true, t.set.checkLimits()
 }
 
@@ -67,22 +71,22 @@ func (t *tx) deferredHolds(ctx context.Context) (holds []op.Op, err error) {
 			holds = append(holds, o)
 			continue
 		}
-		if held, _, err := t.heldInSnapshot(ctx, o); err != nil || !held {
+		if hold, _, err := t.holdInSnapshot(ctx, o); err != nil || hold == nil {
 			return nil, cmp.Or(err, commit.Conflict(commit.HoldEnded, o.Target()))
 		}
 	}
 	return holds, nil
 }
 
-// heldInSnapshot runs IFHELD on the snapshot alone, and also returns the timestamp of the lock's version there.
-func (t *tx) heldInSnapshot(ctx context.Context, o *op.LockHeld) (held bool, version op.Timestamp, err error) {
+// holdInSnapshot returns the hold of IFHELD in the snapshot alone, or nil, and the timestamp of the lock's version there.
+func (t *tx) holdInSnapshot(ctx context.Context, o *op.LockHeld) (hold *locks.Hold, version op.Timestamp, err error) {
 	scratch := t.c.newTx(t.snap, time.Now())
 	lock, err := scratch.touch(ctx, o.Target())
 	if err != nil {
-		return false, 0, err
+		return nil, 0, err
 	}
-	res, err := locks.Held(view{t: scratch, ctx: ctx, now: t.snap}, o)
-	return res.Done, lock.seen.TS, err
+	hold, err = locks.HoldOf(view{t: scratch, ctx: ctx, now: t.snap}, o.Name, o.Token)
+	return hold, lock.seen.TS, err
 }
 
 // checkInStep runs a precondition of a step. A step whose precondition does not hold for certain runs alone, where

@@ -1,6 +1,7 @@
 package coord_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -154,6 +155,28 @@ func TestFencedJobOutlastsRenewals(t *testing.T) {
 			})
 			write("late")
 			w.want(w.values(key), string(name))
+		}
+	})
+}
+
+// The transaction of an intent on the lock may be waiting for the fenced commit, which therefore must not wait for it.
+func TestFencedCommitWaitsForNoIntent(t *testing.T) {
+	eachMode(t, func(w *world, o coord.BeginOptions) {
+		name, owner := []byte(w.keys[1]), []byte("me")
+		token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: owner, TTLMilli: 60000})[0].Int)
+		for change, want := range map[op.Op]error{
+			&op.LockExtend{Name: name, Owner: owner, TTLMilli: 60000}: nil,
+			&op.LockRelease{Name: name, Owner: owner}:                 coord.ErrConflict,
+		} {
+			s := w.begin(w.c, o)
+			s.do(&op.LockHeld{Name: name, Token: token}, set(w.keys[0], "v"))
+			rival := clustertest.Now(w.t, w.n)
+			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{change}}, Txn: rival, Primary: op.Key(name)})
+			began := time.Now()
+			if err := s.commit(); !errors.Is(err, want) || time.Since(began) > 100*time.Millisecond {
+				w.t.Errorf("beside a %T, the commit returned %v after %v", change, err, time.Since(began))
+			}
+			w.must(&op.Resolve{Txn: rival, Names: []op.Name{op.Lock(name)}})
 		}
 	})
 }
