@@ -42,6 +42,8 @@ type PessimisticLock struct {
 	Scans     []ScannedRange
 	TTLMilli  int64 // the locks expire after this time
 	WaitMilli int64
+	// GraceMilli is how much longer than usual a writer waits before it takes the locks away. Each request replaces it.
+	GraceMilli int64 `codec:"-" since:"8"`
 }
 
 func (*PessimisticLock) Kind() Kind     { return KindPessimisticLock }
@@ -63,8 +65,8 @@ const (
 // WriterTurn reserves names in one partition for a writer that is not a pessimistic transaction. Like a
 // PessimisticLock, it acts only on the leader's memory. Names must have an element.
 //
-// Result: Done if none of the names is locked. Otherwise TS is the youngest transaction that has locked one. The
-// operation does not wait if that is younger than After.
+// Result: Done if none of the names is locked. Otherwise TS is the youngest transaction that has locked one, and Int
+// is the longest GraceMilli of those transactions. The operation does not wait if TS is younger than After.
 type WriterTurn struct {
 	read
 	Act   TurnAction

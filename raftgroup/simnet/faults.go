@@ -21,7 +21,7 @@ func (n *Net) draw(from, to string, bytes int, stream bool) requestFaults {
 		lost:  n.rng.Float64() < n.faults.Loss || n.drops(from, to, bytes),
 		again: n.rng.Float64() < n.faults.Duplicate && !stream,
 		late:  time.Duration(n.rng.Int64N(int64(lateMax))),
-		delay: n.delay() + n.transferTime(bytes),
+		delay: n.delay(from, to) + n.transferTime(bytes),
 		cutAt: -1,
 	}
 	cut, offset := n.rng.Float64() < n.faults.StreamCut, n.rng.Int64N(1<<(1+n.rng.IntN(cutOffsetMax)))
@@ -65,13 +65,14 @@ func (n *Net) chunkTime(bytes int) time.Duration {
 }
 
 // delay returns the latency of one message. It requires n.mu.
-func (n *Net) delay() time.Duration {
+func (n *Net) delay(from, to string) time.Duration {
 	part := n.rng.Float64()
+	least := latency + n.faults.Latency + n.distance[from] + n.distance[to]
 	if n.faults.DelayMax <= 0 {
-		return latency + n.faults.Latency
+		return least
 	}
 	n.counters.Delayed++
-	return latency + n.faults.Latency + time.Duration(part*float64(n.faults.DelayMax))
+	return least + time.Duration(part*float64(n.faults.DelayMax))
 }
 
 // drawAnswer draws the faults of a response.
@@ -82,7 +83,7 @@ func (n *Net) drawAnswer(from, to string, bytes int) (lost bool, delay time.Dura
 	if lost {
 		n.counters.AnswersLost++
 	}
-	return lost, n.delay()
+	return lost, n.delay(from, to)
 }
 
 func (n *Net) isCut(from, to string) bool {

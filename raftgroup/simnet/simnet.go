@@ -74,7 +74,8 @@ type Net struct {
 	rng      *rand.Rand
 	nodes    map[string]*Node
 	cut      map[route]bool
-	narrow   map[string]int // the size of the largest message that passes, by node
+	narrow   map[string]int           // the size of the largest message that passes, by node
+	distance map[string]time.Duration // the added latency, by node
 	faults   Faults
 	counters Counters
 	tap      Tap
@@ -86,6 +87,7 @@ type Net struct {
 func New(seed uint64) *Net {
 	n := &Net{rng: rand.New(rand.NewPCG(seed, 0x6e6574)), nodes: map[string]*Node{}, cut: map[route]bool{}}
 	n.narrow = map[string]int{}
+	n.distance = map[string]time.Duration{}
 	n.tasks = taskgroup.NewStopper(context.Background())
 	return n
 }
@@ -179,6 +181,13 @@ func (n *Net) Narrow(addr string, bytesMax int) {
 	n.narrow[addr] = bytesMax
 }
 
+// Distance delays all messages from and to a node, as if it were in another site.
+func (n *Net) Distance(addr string, latency time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distance[addr] = latency
+}
+
 // CutBoth cuts both directions between two nodes.
 func (n *Net) CutBoth(a, b string) {
 	n.mu.Lock()
@@ -223,6 +232,7 @@ func (n *Net) Heal() {
 	defer n.mu.Unlock()
 	clear(n.cut)
 	clear(n.narrow)
+	clear(n.distance)
 	n.faults = Faults{}
 }
 

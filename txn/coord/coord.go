@@ -25,7 +25,7 @@ type Router interface {
 	Timeout() time.Duration
 	Pace() *pace.Meter
 	WritersWait() bool
-	NewTurn() *router.Turn
+	Turns() router.Turns
 	Version() *clusterversion.Tracker
 }
 
@@ -200,6 +200,11 @@ func (c *Coordinator) hint(observed bool) bool {
 // paced returns a timeout plus the time that this cluster needs for a commit.
 func (c *Coordinator) paced(timeout time.Duration) time.Duration {
 	return timeout + c.router.Pace().Commit()
+}
+
+// commitTime returns the time until a commit's deadline, for which its intents block their keys if this node fails.
+func (c *Coordinator) commitTime() time.Duration {
+	return c.o.Deadline + c.router.Pace().MajorityCommit()
 }
 
 // retryTime returns how long conflicts are retried.

@@ -44,7 +44,7 @@ type Tx struct {
 // Begin starts an interactive transaction.
 func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	if o.Timeout == 0 {
-		o.Timeout = min(c.o.Timeout+c.router.Pace().Contention(), c.o.TimeoutMax)
+		o.Timeout = c.defaultTimeout(o.Pessimistic)
 	}
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
@@ -69,6 +69,16 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 		return nil, err
 	}
 	return x, nil
+}
+
+// defaultTimeout returns the timeout of a transaction that sets none. Others wait out that of a pessimistic one if its
+// client hangs.
+func (c *Coordinator) defaultTimeout(pessimistic bool) time.Duration {
+	contention := c.router.Pace().Contention()
+	if pessimistic {
+		contention = c.router.Pace().MajorityContention()
+	}
+	return min(c.o.Timeout+contention, c.o.TimeoutMax)
 }
 
 // Snapshot returns the initial snapshot timestamp. It equals Start for a read-write transaction.
@@ -102,6 +112,8 @@ func (x *Tx) run(ctx context.Context, fn func(d Doer) error) error {
 		return fn(boundDoer{ctx, x.readOnly})
 	}
 	t := x.tx
+	t.locks.noteBusy()
+	defer t.locks.noteIdle()
 	t.set.beginStep()
 	err := fn(boundDoer{ctx, t})
 	if err == nil {
@@ -132,8 +144,9 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	if x.ctx.Err() != nil {
 		return 0, x.finish(context.Cause(x.ctx), aborted)
 	}
-	at, err = x.at, x.tx.checkNewHolds(ctx)
-	if err == nil && x.readOnly == nil {
+	at = x.at
+	if x.readOnly == nil {
+		x.tx.locks.noteBusy()
 		at, err = x.tx.commitInTurn(ctx)
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
 )
@@ -22,7 +23,7 @@ type Job struct {
 	// Encode, if not nil, describes the transaction to an Executor. It returns nil if the transaction can
 	// only run as Ops or Run.
 	Encode func() []byte
-	// BeforeWait, if not nil, is called before a commit across partitions first waits for a pessimistic lock.
+	// BeforeWait, if not nil, is called each time before a commit across partitions waits for a pessimistic lock.
 	BeforeWait func()
 
 	ofSteps   bool      // Run and Encode are those of several steps
@@ -102,6 +103,9 @@ func (t *tx) run(ctx context.Context, watches []op.ReadVersion, run func(Doer) e
 	err = run(t)
 	if errors.Is(t.err, errContendedKey) { // The function may have turned the error into a reply.
 		return false, errContendedKey
+	}
+	if err == nil && t.set.writes > 0 { // The attempt may have waited for a turn, a latch or an intent.
+		err = router.Recheck(ctx)
 	}
 	if err != nil {
 		return false, err

@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -85,8 +84,8 @@ type leaderRun struct {
 	applied   bool         // attempts wait until the writes in flight on their keys are applied
 	retried   bool
 	conflicts int
-	claims    []op.Name    // of the last attempt that has met a pessimistic lock
-	turn      *router.Turn // nil until the job waits for one
+	claims    []op.Name // of the last attempt that has met a pessimistic lock
+	unchanged bool      // of the last attempt, as in router.Attempt
 	// unchecked is the ID of this attempt if its estimate of the time must be checked. Otherwise its TS is 0.
 	unchecked tso.ID
 	failure   error // the error of the last Job.Run
@@ -98,10 +97,24 @@ const recordedReplyBytes = 1 << 10
 
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
 // op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
-func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
+func (l *leaderRun) run(ctx context.Context) (res op.Result, err error) {
 	l.applied = len(l.job.Watches) > 0
-	defer func() { l.turn.End() }()
-	for until := time.Now().Add(l.c.retryTime()); ; l.retried = true {
+	until := time.Now().Add(l.c.retryTime())
+	l.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
+		if w.Err != nil {
+			res, err = op.Result{Status: op.Again}, nil
+			return router.Attempt{}
+		}
+		until, l.retried = until.Add(w.Took), w.Waited
+		res, err = l.runAttempts(ctx, until)
+		return router.Attempt{Locked: err == keyqueue.ErrLocked, Claims: l.claims, Unchanged: l.unchanged}
+	})
+	return res, err
+}
+
+// runAttempts is run until an attempt meets a pessimistic lock. It retries conflicts until the given time.
+func (l *leaderRun) runAttempts(ctx context.Context, until time.Time) (op.Result, error) {
+	for ; ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
@@ -109,13 +122,6 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
 			l.applied = true
 		case err == keyqueue.ErrKeyBusy:
-		case err == keyqueue.ErrLocked:
-			asked := time.Now()
-			l.turn = cmp.Or(l.turn, l.c.router.NewTurn())
-			if l.turn.Await(ctx, l.claims) != nil {
-				return op.Result{Status: op.Again}, nil
-			}
-			until = until.Add(time.Since(asked))
 		case err != ErrConflict:
 			return res, err
 		case l.retried && time.Now().After(until):
@@ -174,9 +180,8 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	res, err := l.commit(ctx, t.leader, o, records)
 	if err == keyqueue.ErrLocked {
 		l.claims = t.set.claims()
-	} else if err == nil && len(records) == 0 {
-		l.turn.EndForRetry(0)
 	}
+	l.unchanged = err == nil && len(records) == 0
 	res.Done = done || failure != nil
 	return res, err
 }

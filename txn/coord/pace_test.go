@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
@@ -16,7 +17,7 @@ func onBothPaces(t *testing.T, test func(t *testing.T, c *Coordinator, slow bool
 	for slow, sync := range map[bool]time.Duration{false: time.Millisecond, true: 900 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &scriptedRouter{Router: committest.NewRouter(nil), version: clusterversion.New(op.Newest)}
-			s.Pace().Set(sync, 0)
+			s.Pace().Set(pace.Reading{Sync: sync})
 			c := New(s, DefaultOptions())
 			defer c.Close()
 			test(t, c, slow)
@@ -37,6 +38,22 @@ func TestDeadlineOfACommit(t *testing.T) {
 			if slow && timeout < slowCommit || !slow && timeout > 2100*time.Millisecond {
 				t.Errorf("slow %v: a commit has %v", slow, timeout)
 			}
+		}
+	})
+}
+
+func TestOwnDiskLengthensNoTimeThatOthersWaitOut(t *testing.T) {
+	onBothPaces(t, func(t *testing.T, c *Coordinator, _ bool) {
+		times := func() [4]time.Duration {
+			direct, _ := c.directTxn(t.Context(), false)
+			x, _ := c.begin(t.Context())
+			buffered, _ := x.timeLimits(t.Context())
+			return [...]time.Duration{direct.Timeout, buffered.Timeout, c.defaultTimeout(true), (&lockSet{t: x}).grace()}
+		}
+		want := times()
+		c.router.Pace().OwnSync = func() time.Duration { return time.Hour }
+		if got := times(); got != want {
+			t.Errorf("a hung disk has changed the times from %v to %v", want, got)
 		}
 	})
 }

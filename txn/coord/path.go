@@ -50,9 +50,9 @@ type execution struct {
 	impatient bool      // a long wait for a latch fails the job
 	until     time.Time // when the retries end; set at the first conflict
 
-	claims []op.Name       // the writes of the last attempt that has met a pessimistic lock
-	locked map[string]bool // by keyOf, the names on which attempts have met one
-	turn   *router.Turn    // nil until the job waits for one
+	claims    []op.Name       // the writes of the last attempt that has met a pessimistic lock
+	locked    map[string]bool // by keyOf, the names on which attempts have met one
+	unchanged bool            // of the last attempt, as in router.Attempt
 }
 
 // Run runs a Job as one transaction.
@@ -115,26 +115,27 @@ func (x *execution) choose() path {
 	return pathSnapshot
 }
 
-// run makes attempts until one neither conflicts nor is declined.
-func (x *execution) run(ctx context.Context) (Outcome, error) {
-	defer func() { x.turn.End() }()
+// runAttempts makes attempts until one neither conflicts nor is declined, or needs a turn.
+func (x *execution) runAttempts(ctx context.Context) (Outcome, error) {
 	for {
 		p := x.choose()
-		x.out = Outcome{}
+		x.out, x.unchanged = Outcome{}, false
 		err := x.attempt(ctx, p)
 		if locked := lockedNames(err); len(locked) > 0 {
-			err = x.passLocks(ctx, locked)
+			err = x.passLocks(locked)
 			if err == nil {
 				continue
 			}
 		}
 		switch {
+		case err == errNeedsTurn:
+			return Outcome{}, err
 		case err == errDeclined && p != pathSnapshot:
 			x.declined |= p
 		case err == errContendedKey:
 			x.declineUnless(pathShared, x.c.contended.Any(x.keys))
 		case errors.Is(err, commit.ErrPreconditionFailed) && !errors.Is(err, ErrConflict):
-			x.turn.EndForRetry(0)
+			x.unchanged = true
 			return Outcome{Results: x.out.Results}, nil
 		case !errors.Is(err, ErrConflict) || err == ErrContended:
 			x.out.Done = x.out.Done && err == nil
@@ -260,10 +261,10 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 func (c *Coordinator) directTxn(ctx context.Context, fresh bool) (commit.Txn, error) {
 	if fresh {
 		id, err := c.router.Now(ctx, 1)
-		return commit.Txn{ID: id, From: id, Timeout: c.paced(c.o.Deadline)}, err
+		return commit.Txn{ID: id, From: id, Timeout: c.commitTime()}, err
 	}
 	id, _, err := c.ids.Stocked(ctx)
-	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.paced(c.o.Deadline)}, err
+	return commit.Txn{ID: id.TS, From: id.Now(), Timeout: c.commitTime()}, err
 }
 
 func writtenKeys(ops []op.Op) [][]byte {
@@ -296,7 +297,7 @@ func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
 	case err == errContendedKey:
 		x.keys = slices.Concat(x.keys, t.set.keys(), t.contendedKeys)
 	case err == nil && t.set.writes == 0:
-		x.turn.EndForRetry(0)
+		x.unchanged = true
 	case len(lockedNames(err)) > 0:
 		x.claims = t.set.claims()
 	case errors.Is(err, ErrConflict) && !t.readIntents: // With read intents, it may have met other readers.

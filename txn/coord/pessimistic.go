@@ -6,10 +6,12 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/base/yield"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -35,6 +37,8 @@ type lockSet struct {
 	locked      int
 	preempted   []op.Name // the names whose locks writers have taken away, as far as confirm has learned
 	stopRenewal func()    // nil unless the locks are renewed
+	// idleSince is when the client's last command has ended, or nil during a command.
+	idleSince atomic.Pointer[time.Time]
 
 	mu     sync.Mutex        // the renewal reads the fields below
 	names  []op.Name         // names whose locks were requested, even if the grant was lost
@@ -49,6 +53,8 @@ const (
 
 	lockTTL           = 4 * time.Second // how long the locks outlive their node
 	lockRenewInterval = lockTTL / 4
+	// hungAfter is the pause between two commands from which a transaction has no grace.
+	hungAfter = time.Second
 )
 
 // full reports whether the transaction takes no further locks.
@@ -119,7 +125,7 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	if l.stopRenewal == nil {
 		l.stopRenewal = l.t.c.every(lockRenewInterval, l.renew)
 	}
-	o.TTLMilli = lockTTL.Milliseconds()
+	o.TTLMilli, o.GraceMilli = lockTTL.Milliseconds(), l.grace().Milliseconds()
 	for {
 		ask := o
 		out := l.t.c.do(ctx, &ask)
@@ -142,9 +148,33 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 // renew renews the locks. It does not wait for the responses, so a partition without a leader does not delay
 // the others.
 func (l *lockSet) renew(ctx context.Context) {
-	for _, o := range l.requests(op.PessimisticRenew, lockTTL) {
+	for _, o := range l.requests(op.PessimisticRenew) {
 		l.t.c.running.Go(func() { l.t.c.do(ctx, o) })
 	}
+}
+
+// noteBusy and noteIdle mark the beginning and the end of a command.
+func (l *lockSet) noteBusy() {
+	if l != nil {
+		l.idleSince.Store(nil)
+	}
+}
+
+func (l *lockSet) noteIdle() {
+	if l != nil {
+		l.idleSince.Store(new(time.Now()))
+	}
+}
+
+// grace returns how much longer than usual writers wait for the locks: the time for a commit, and as much for the
+// commands before it. A transaction that waits for its client instead of the cluster has no grace.
+func (l *lockSet) grace() time.Duration {
+	since := l.idleSince.Load()
+	hung := since != nil && time.Since(*since) >= hungAfter
+	if hung || l.t.rules < op.V8 {
+		return 0
+	}
+	return min(2*l.t.c.router.Pace().MajorityCommit(), pace.CommitMax)
 }
 
 // changedSince reports whether a version read after a snapshot may differ from the snapshot's. It
@@ -172,7 +202,7 @@ func (l *lockSet) confirm(ctx context.Context) error {
 	if l == nil {
 		return nil
 	}
-	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm, 2*l.t.c.paced(l.t.c.o.Deadline))) {
+	for _, out := range l.t.c.router.Do(ctx, l.requests(op.PessimisticConfirm)) {
 		if out.Status == op.Conflict {
 			return commit.Conflict(commit.Wounded, out.Contention().Names...)
 		}
@@ -190,13 +220,13 @@ func (l *lockSet) release() {
 		l.stopRenewal()
 	}
 	c := l.t.c
-	c.background(func(ctx context.Context) { c.router.Do(ctx, l.requests(op.PessimisticRelease, 0)) })
+	c.background(func(ctx context.Context) { c.router.Do(ctx, l.requests(op.PessimisticRelease)) })
 	yield.Times(1) // The client's next transaction often locks the same names.
 }
 
 // requests returns an action for each partition that has locks in the current layout. One locked name
 // or range addresses a partition.
-func (l *lockSet) requests(act op.PessimisticAction, ttl time.Duration) []op.Op {
+func (l *lockSet) requests(act op.PessimisticAction) []op.Op {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.t.c
@@ -213,7 +243,7 @@ func (l *lockSet) requests(act op.PessimisticAction, ttl time.Duration) []op.Op 
 	ops := make([]op.Op, 0, len(parts))
 	for _, o := range parts {
 		o.Txn, o.Act = l.t.start, act
-		o.TTLMilli = max(ttl.Milliseconds(), 1)
+		o.TTLMilli, o.GraceMilli = lockTTL.Milliseconds(), l.grace().Milliseconds()
 		ops = append(ops, &o)
 	}
 	return ops

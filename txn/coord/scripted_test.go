@@ -129,4 +129,4 @@ func twoPhases(o *Options) { o.Direct = false }
 
 func (*scriptedRouter) WritersWait() bool { return false }
 
-func (*scriptedRouter) NewTurn() *router.Turn { return nil }
+func (*scriptedRouter) Turns() router.Turns { return router.Turns{} }

@@ -138,9 +138,7 @@ func (x *execution) share(ctx context.Context) (err error) {
 	if m.reply.met || slices.ContainsFunc(it.Met, isKey) {
 		x.stayContended(it.Met)
 	}
-	if m.reply.state == memberUnchanged {
-		x.turn.EndForRetry(0)
-	}
+	x.unchanged = m.reply.state == memberUnchanged
 	x.out = Outcome{Done: true, Reply: m.reply.replies}
 	if !x.job.ofSteps {
 		x.out.Reply = decodeList(m.reply.replies)[0]

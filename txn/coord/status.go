@@ -85,7 +85,7 @@ func (c *Coordinator) recordCommitted(ctx context.Context, start op.TxnID, s Sta
 	}
 	// The prewrite has no writes, so it can use now as its snapshot; the ID may be below the safe
 	// point.
-	record := op.Prewrite{Txn: start, Primary: op.TxnPrimary(start), AtPrimary: true, Deadline: now.Add(c.paced(c.o.Deadline).Milliseconds())}
+	record := op.Prewrite{Txn: start, Primary: op.TxnPrimary(start), AtPrimary: true, Deadline: now.Add(c.commitTime().Milliseconds())}
 	out := c.do(ctx, &op.PrewriteSince{Prewrite: record, Snapshot: now})
 	if out.Err != nil {
 		return Status{}, out.Err

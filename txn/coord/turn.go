@@ -6,12 +6,29 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
 )
 
 // A partition refuses the part of a commit that meets a pessimistic lock. The transaction then waits for its
-// router.Turn, without latches and intents, so that it delays neither the holder of the lock nor other clients.
+// turn, without latches and intents, so that it delays neither the holder of the lock nor other clients.
+
+// errNeedsTurn means that the next attempt must wait for its turn.
+var errNeedsTurn = errors.New("the transaction must wait for a pessimistic transaction")
+
+// run runs the job, taking turns with pessimistic transactions.
+func (x *execution) run(ctx context.Context) (out Outcome, err error) {
+	x.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
+		x.until = x.until.Add(w.Took)
+		err = w.Err
+		if err == nil {
+			out, err = x.runAttempts(ctx)
+		}
+		return router.Attempt{Locked: err == errNeedsTurn, Claims: x.claims, Unchanged: x.unchanged}
+	})
+	return out, err
+}
 
 // lockedNames returns the names whose pessimistic locks have failed an attempt.
 func lockedNames(err error) []op.Name {
@@ -21,8 +38,8 @@ func lockedNames(err error) []op.Name {
 	return nil
 }
 
-// passLocks prepares the attempt after one that has met pessimistic locks. It returns ErrConflict if that needs no wait.
-func (x *execution) passLocks(ctx context.Context, locked []op.Name) error {
+// passLocks prepares the attempt after one that has met pessimistic locks. It returns errNeedsTurn if that must wait.
+func (x *execution) passLocks(locked []op.Name) error {
 	if x.locked == nil {
 		x.locked = map[string]bool{}
 	}
@@ -36,16 +53,10 @@ func (x *execution) passLocks(ctx context.Context, locked []op.Name) error {
 	if x.job.ofMembers { // The members that write these names wait on their own nodes, and then share a later commit.
 		return nil
 	}
-	if x.turn == nil {
-		x.turn = x.c.router.NewTurn()
-		if x.job.BeforeWait != nil {
-			x.job.BeforeWait()
-		}
+	if x.job.BeforeWait != nil {
+		x.job.BeforeWait()
 	}
-	asked := time.Now()
-	err := x.turn.Await(ctx, x.claims)
-	x.until = x.until.Add(time.Since(asked))
-	return err
+	return errNeedsTurn
 }
 
 // checkStepLocks fails the running step if it has written a name in tx.locked. The error lists all claims of the step.
@@ -64,19 +75,22 @@ func (t *tx) checkStepLocks() error {
 
 // commitInTurn commits an interactive transaction. Its record admits only one attempt, so an optimistic one takes its
 // turn before it knows of a lock.
-func (t *tx) commitInTurn(ctx context.Context) (op.Timestamp, error) {
-	if t.locks != nil || t.set.writes == 0 || !t.c.router.WritersWait() {
-		return t.commit(ctx)
-	}
-	turn, work := t.c.router.NewTurn(), time.Since(t.began)
-	defer turn.End()
-	if err := turn.Await(ctx, t.set.claims()); err != nil {
-		return 0, err
-	}
-	at, err := t.commit(ctx)
-	if errors.Is(err, ErrConflict) {
-		turn.EndForRetry(work)
-	}
+func (t *tx) commitInTurn(ctx context.Context) (at op.Timestamp, err error) {
+	needsTurn := t.locks == nil && t.set.writes > 0 && t.c.router.WritersWait()
+	work := time.Since(t.began)
+	t.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
+		if needsTurn && !w.Waited {
+			return router.Attempt{Locked: true, Claims: t.set.claims()}
+		}
+		err = w.Err
+		if err == nil {
+			err = t.checkNewHolds(ctx)
+		}
+		if err == nil {
+			at, err = t.commit(ctx)
+		}
+		return router.Attempt{Unchanged: errors.Is(err, ErrConflict), Work: work}
+	})
 	return at, err
 }
 

@@ -90,7 +90,7 @@ func (t *tx) buffered(early op.Timestamp) *commit.Buffered {
 // latches, or from now if much of it has passed. For an interactive transaction it ends by lastDeadline, on which
 // Status and the deletion of old records rely.
 func (t *tx) timeLimits(ctx context.Context) (txn commit.Txn, err error) {
-	txn = commit.Txn{ID: t.start, From: t.beganAt, Timeout: t.c.paced(t.c.o.Deadline)}
+	txn = commit.Txn{ID: t.start, From: t.beganAt, Timeout: t.c.commitTime()}
 	if t.interactive {
 		txn.Limit = t.c.lastDeadline(t.start)
 	}

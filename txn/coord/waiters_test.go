@@ -81,6 +81,24 @@ func TestCommitDoesNotOvertakeALaterWaiter(t *testing.T) {
 	})
 }
 
+func TestCommitDoesNotOvertakeAWaiterThatArrivesDuringItsTurn(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		name, key := w.keys[0], w.keys[1]
+		w.must(lockAs(name, "holder", true))
+		entering, blocking := w.begin(w.c, coord.BeginOptions{}), w.begin(w.c, locking)
+		entering.do(lockAs(name, "reader", true), set(key, "v"))
+		blocking.do(get(key))
+		committed := make(chan error)
+		go func() { committed <- entering.commit() }()
+		time.Sleep(100 * time.Millisecond)
+		defer w.queueWriter(name)()
+		blocking.Rollback()
+		if err := <-committed; !errors.Is(err, coord.ErrConflict) {
+			w.t.Errorf("the commit of a new hold ends with %v, want a conflict", err)
+		}
+	})
+}
+
 // A waiter whose grant is in flight is not listed, but is still ahead of the transaction.
 func TestTransactionDoesNotOvertakeAGrantInFlight(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {

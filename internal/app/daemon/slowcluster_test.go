@@ -28,6 +28,15 @@ func slowestHealthy() []impairment {
 			t.Net.SetFaults(simnet.Faults{Latency: 100 * time.Millisecond})
 			t.contend(func() {})
 		}},
+		{name: "contention with a distant leader", inject: func(t *trial) {
+			_, other := t.chiefs()
+			t.moveAway(other)
+			t.contend(func() {})
+		}},
+		{name: "contention with a distant follower", prepare: preferZones("a", 0), inject: func(t *trial) {
+			t.moveAway(2)
+			t.contend(func() {})
+		}},
 	}
 }
 
@@ -67,6 +76,9 @@ func (t *trial) contend(slowDown func()) {
 		c.running.Go(func() { c.increment(name, write) })
 	}
 	c.running.Go(c.popInOrder)
+	for i := range c.members {
+		c.running.Go(func() { c.sellBesideAWriter(i) })
+	}
 	c.running.Wait()
 	for _, q := range queues {
 		if len(q.order) != queuedWaiters || !slices.IsSorted(q.order) {
@@ -300,6 +312,27 @@ func (c *contention) increment(name string, write func(u user, a, b string)) {
 			if got, want := u.do("GET %s", key).Text, fmt.Sprint(contentionRounds*len(c.members)); got != want {
 				c.t.Errorf("%s is %q, want %s", key, got, want)
 			}
+		}
+	})
+}
+
+// sellBesideAWriter runs the pessimistic sale of the guide through a node, while a client of the next node increments
+// the stock without a pause. That writer must not take the locks away.
+func (c *contention) sellBesideAWriter(node int) {
+	names := c.names(fmt.Sprint("sale.", node))
+	c.as("seller", node, func(u user) {
+		token := u.do("LOCK %s seller 600000", names[2]).Int
+		selling, stop := context.WithCancel(c.ctx)
+		defer stop()
+		c.running.Go(func() {
+			c.as("supplier", node+1, func(u user) {
+				for clock.Pause(selling, 20*time.Millisecond) {
+					u.do("INCR %s", names[0])
+				}
+			})
+		})
+		for range contentionRounds {
+			u.do("BEGIN PESSIMISTIC; GET %[1]s; DECR %[1]s; SEQNEXT %[2]s; KSET %[2]s paid IFHELD %[3]s %[4]d; COMMIT", names[0], names[1], names[2], token)
 		}
 	})
 }

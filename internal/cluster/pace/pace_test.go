@@ -10,30 +10,42 @@ import (
 const ms = time.Millisecond
 
 func TestWriteFollowsDisksAndLinks(t *testing.T) {
-	for name, test := range map[string]struct{ own, others, roundTrip, want time.Duration }{
-		"fast":                    {own: ms, others: ms, want: 5 * ms},
-		"a node without replicas": {others: 900 * ms, want: 4500 * ms},
-		"before the next poll":    {own: 900 * ms, others: ms, want: 4500 * ms},
-		"distant sites":           {roundTrip: 200 * ms, want: 1600 * ms},
-		"late answers":            {roundTrip: 900 * ms, want: 2000 * ms},
-		"a hung disk":             {own: time.Hour, want: WriteMax},
+	for name, test := range map[string]struct {
+		reading              Reading
+		own, write, majority time.Duration
+	}{
+		"fast":                    {Reading{Sync: ms}, ms, 5 * ms, 5 * ms},
+		"a node without replicas": {Reading{Sync: 900 * ms}, 0, 4500 * ms, 4500 * ms},
+		"before the next poll":    {Reading{Sync: ms}, 900 * ms, 4500 * ms, 5 * ms},
+		"a single node":           {Reading{Sync: ms, InEveryQuorum: true}, 900 * ms, 4500 * ms, 4500 * ms},
+		"distant sites":           {Reading{QuorumRoundTrip: 200 * ms}, 0, 1600 * ms, 1600 * ms},
+		"a distant leader":        {Reading{GroupRoundTrip: 200 * ms}, 0, 1600 * ms, 800 * ms},
+		"a distant follower":      {Reading{PeerRoundTrip: 200 * ms}, 0, 400 * ms, 0},
+		"late answers":            {Reading{QuorumRoundTrip: 900 * ms}, 0, 2000 * ms, 2000 * ms},
+		"a hung disk":             {Reading{}, time.Hour, WriteMax, 0},
+		"hung disks":              {Reading{Sync: time.Hour}, time.Hour, WriteMax, WriteMax},
 	} {
-		m := &Meter{OwnSync: func() time.Duration { return test.own }}
-		m.Set(test.others, test.roundTrip)
-		if got := m.Write(); got != test.want {
-			t.Errorf("%s: a write takes %v, want %v", name, got, test.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			m := &Meter{OwnSync: func() time.Duration { return test.own }}
+			m.Set(test.reading)
+			if m.Write() != test.write || m.MajorityWrite() != test.majority {
+				t.Errorf("%s: a write takes %v, and %v for the majority; want %v and %v", name, m.Write(), m.MajorityWrite(), test.write, test.majority)
+			}
+		})
 	}
 }
 
 func TestOwnDiskCountsOnlyUntilTheOthersHaveReported(t *testing.T) {
-	m := &Meter{OwnSync: func() time.Duration { return 900 * ms }}
-	for i, want := range []time.Duration{4500 * ms, 4500 * ms, 4500 * ms, 5 * ms, 5 * ms} {
-		m.Set(ms, 0)
-		if got := m.Write(); got != want {
-			t.Errorf("after reading %d, a write takes %v, want %v", i, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		m := &Meter{OwnSync: func() time.Duration { return 900 * ms }}
+		for i, want := range []time.Duration{4500 * ms, 4500 * ms, 4500 * ms, 5 * ms, 5 * ms} {
+			m.Set(Reading{Sync: ms})
+			if got := m.Write(); got != want {
+				t.Errorf("after reading %d, a write takes %v, want %v", i, got, want)
+			}
+			time.Sleep(time.Second)
 		}
-	}
+	})
 }
 
 func TestDeadlineMoves(t *testing.T) {
@@ -43,11 +55,11 @@ func TestDeadlineMoves(t *testing.T) {
 		want   time.Duration
 	}{
 		"no change":    {func(*Meter, *Context) {}, 1000 * ms},
-		"slower disks": {func(m *Meter, _ *Context) { m.Set(900*ms, 0) }, 5500 * ms},
+		"slower disks": {func(m *Meter, _ *Context) { m.Set(Reading{Sync: 900 * ms}) }, 5500 * ms},
 		"a single slow sync": {func(m *Meter, c *Context) {
-			m.Set(900*ms, 0)
+			m.Set(Reading{Sync: 900 * ms})
 			c.Deadline()
-			m.Set(0, 0)
+			m.Set(Reading{})
 		}, 5500 * ms},
 		"long extension":  {func(_ *Meter, c *Context) { c.Extend(time.Second) }, 1500 * ms},
 		"short extension": {func(_ *Meter, c *Context) { c.Extend(ms) }, 1000 * ms},

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
@@ -49,7 +50,7 @@ func TestWriteBehindIntentsHasTheTimeOfASlowCluster(t *testing.T) {
 		"a backlog":          {time.Millisecond, DefaultTimeout, 3, false},
 	} {
 		runScripted(t, oneRange, func(s *scripted) {
-			s.Pace().Set(test.sync, 0)
+			s.Pace().Set(pace.Reading{Sync: test.sync})
 			s.scriptIntents(5*slowSync, test.intents)
 			began := time.Now()
 			out := s.Do(s.ctx, []op.Op{set(lowKey)})[0]
@@ -65,7 +66,7 @@ func TestWriteBehindIntentsHasTheTimeOfASlowCluster(t *testing.T) {
 func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
 	for _, key := range []string{highKey, lowKey} {
 		runScripted(t, twoRanges, func(s *scripted) {
-			s.Pace().Set(slowSync, 0)
+			s.Pace().Set(pace.Reading{Sync: slowSync})
 			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
 				if m.partition == 1 {
 					return allAre(m, blockedByTxn(1))
@@ -95,7 +96,7 @@ func TestReadThatDoesNotWaitStopsAtTheNextIntent(t *testing.T) {
 // An intent without a record may be that of a slow commit, or of a coordinator that has failed.
 func TestRecordHasTheTimeOfASlowCommit(t *testing.T) {
 	runScripted(t, oneRange, func(s *scripted) {
-		s.Pace().Set(slowSync, 0)
+		s.Pace().Set(pace.Reading{Sync: slowSync})
 		for age, want := range map[time.Duration]bool{10 * slowSync: true, RecordDelay + s.Pace().Commit(): false} {
 			intent := &op.Intent{Prewritten: op.Timestamp(s.clock.Load()).Add(-age.Milliseconds() - 1)}
 			if got, err := mayCreateRecord(s.ctx, s.Router, intent); got != want || err != nil {

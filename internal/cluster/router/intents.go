@@ -90,14 +90,14 @@ func readRecord(ctx context.Context, r *Router, intent *op.Intent) (*op.TxnState
 }
 
 // RecordDelay is how long after writing an intent a transaction may still create its record, in addition to the
-// time for a commit. Some transactions write intents first.
+// majority's time for a commit. Some transactions write intents first.
 const RecordDelay = 2 * time.Second
 
 // mayCreateRecord reports whether a transaction without a record is within RecordDelay. The delay
 // counts from the prewrite, because the transaction may have started much earlier.
 func mayCreateRecord(ctx context.Context, r *Router, intent *op.Intent) (bool, error) {
 	now, err := r.Now(ctx, 1)
-	return now <= intent.Prewritten.Add((RecordDelay + r.pace.Commit()).Milliseconds()), err
+	return now <= intent.Prewritten.Add((RecordDelay + r.pace.MajorityCommit()).Milliseconds()), err
 }
 
 // pushTxn aborts a transaction that has no record or is past its deadline, and returns its state.

@@ -68,7 +68,7 @@ type Router struct {
 	senders    *workerpool.Pool[*windowSlot]
 	senderID   atomic.Uint64
 	since      atomic.Uint64 // See Since.
-	preempted  atomic.Uint64 // The last transaction whose locks a Turn has taken away.
+	preempted  atomic.Uint64 // The last transaction whose locks a writer has taken away.
 	timers     timerPool
 	reads      ReplicaReader
 	leaders    *LeaderMonitor

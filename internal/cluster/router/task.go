@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,7 @@ type task struct {
 	ctx       context.Context
 	remaining []int // The indexes of the operations without an outcome, in order.
 	cause     error // Why the last round left some operations without an outcome.
-	freed     bool  // Whether the last round resolved an intent, or passed a barrier or a pessimistic lock.
-	turn      *Turn // Nil until a write has met a pessimistic lock.
+	freed     bool  // Whether the last round resolved an intent or passed a barrier.
 	moved     bool  // Whether a partition has rejected a key that it no longer owns.
 	oversized bool  // Whether a partition has rejected an operation as op.Oversized.
 	failed    bool  // Whether a whole batch has failed.
@@ -40,28 +40,94 @@ type task struct {
 // run retries until every operation has an outcome, or the pass of the request must end.
 func (t *task) run() {
 	var backoff Backoff
-	defer t.endTurn()
-	t.awaitTurn()
-	if t.cause != nil {
-		t.giveUp()
-		return
-	}
-	for {
+	t.r.Turns().Run(t.ctx, func(w Wait) Attempt {
+		if w.Waited {
+			t.cause, t.locked = cmp.Or(w.Err, t.cause), false
+			t.allowRetry()
+		}
+		if t.cause == nil || t.pause(&backoff) {
+			t.runRounds(&backoff)
+		}
+		if t.locked {
+			return Attempt{Locked: true, Claims: t.claims()}
+		}
+		return Attempt{Unchanged: w.Waited && t.conditionFailed()}
+	})
+}
+
+// runRounds is run until a write meets a pessimistic lock. It clears t.locked if it ends for another reason.
+func (t *task) runRounds(backoff *Backoff) {
+	for !t.locked && t.recheck() {
 		before := len(t.remaining)
 		t.round()
-		if len(t.remaining) == 0 || t.oversized || t.how == inOrder && t.failed || passFull(t.ctx, t.size) {
+		orderBroken := t.how == inOrder && t.failed
+		progressed := len(t.remaining) < before || t.freed
+		switch {
+		case len(t.remaining) == 0, t.oversized, orderBroken, passFull(t.ctx, t.size):
+			t.locked = false
 			return
-		}
-		t.awaitTurn()
-		if (len(t.remaining) < before || t.freed) && t.cause == nil {
-			backoff = Backoff{}
-			continue
-		}
-		if t.metOutage() || !backoff.Pause(t.ctx, t.r.Table, t.r.Routes().Find(t.ops[t.remaining[0]])) {
-			t.giveUp()
+		case progressed && t.cause == nil:
+			*backoff = Backoff{}
+		case !t.locked && !t.pause(backoff):
 			return
 		}
 	}
+}
+
+// pause waits before the next round. If there is no time for one, it gives up and returns false.
+func (t *task) pause(backoff *Backoff) bool {
+	if t.metOutage() || !backoff.Pause(t.ctx, t.r.Table, t.r.Routes().Find(t.ops[t.remaining[0]])) {
+		t.giveUp()
+		return false
+	}
+	return true
+}
+
+// recheck reports whether the remaining operations may be sent, and fails them otherwise. It leaves out the parts of a
+// commit, whose coordinator has made the check.
+func (t *task) recheck() bool {
+	if t.how == failOnIntents {
+		return true
+	}
+	for range op.Claims(t.ops[t.remaining[0]]) {
+		err := Recheck(t.ctx)
+		if err != nil {
+			t.reset(t.remaining, err)
+		}
+		return err == nil
+	}
+	return true
+}
+
+// claims returns the names that the remaining operations write.
+func (t *task) claims() (names []op.Name) {
+	for _, i := range t.remaining {
+		names = slices.AppendSeq(names, op.Claims(t.ops[i]))
+	}
+	return names
+}
+
+// conditionFailed reports whether a write has changed nothing because what its client had read was out of date.
+func (t *task) conditionFailed() bool {
+	for i, o := range t.ops {
+		if t.out[i].Succeeded() && !t.out[i].Done && comparesAndSets(o) {
+			return true
+		}
+	}
+	return false
+}
+
+// comparesAndSets reports whether a write depends on what its client has read before.
+func comparesAndSets(o op.Op) bool {
+	switch o := o.(type) {
+	case *op.Multi:
+		return len(o.Watches) > 0
+	case *op.Set:
+		return o.Cond >= op.IfEqual
+	case *op.Delete:
+		return o.Cond >= op.IfEqual
+	}
+	return false
 }
 
 // giveUp fails the remaining operations after the deadline. None of them is in a log.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,51 +13,90 @@ import (
 	"kahuna/internal/op"
 )
 
-// Turn is one writer's wait for the locks of pessimistic transactions; see keyqueue/turns.go. It is for use by one
-// goroutine, which must call End.
-type Turn struct {
+// Turns lets writers take turns with pessimistic transactions; see keyqueue/turns.go. Every write path uses Run, which
+// alone makes and ends reservations.
+type Turns struct{ r *Router }
+
+// Turns returns the router's Turns.
+func (r *Router) Turns() Turns { return Turns{r} }
+
+// WritersWait reports whether pessimistic locks hold up other writers.
+func (r *Router) WritersWait() bool { return r.writerWait > 0 }
+
+// Attempt says how an attempt of a writer has ended. The zero value means that it has written, or has failed.
+type Attempt struct {
+	// Locked asks for another attempt once none of Claims, which are all names that the writer changes, is locked.
+	Locked bool
+	Claims []op.Name
+	// Unchanged is set if the writer has changed nothing because of what it has found, as after a failed condition. Its
+	// client will probably read and write again.
+	Unchanged bool
+	// Work is the time that the client has spent on an Unchanged attempt, or 0 if that is unknown.
+	Work time.Duration
+}
+
+// Wait describes the wait before an attempt. It is zero for the first one.
+type Wait struct {
+	Waited bool
+	Took   time.Duration
+	Err    error // If it is not nil, the names may still be locked.
+}
+
+// Run calls attempt until it is not Locked. A wait can take seconds, so each attempt must repeat the checks on which
+// its write depends.
+func (t Turns) Run(ctx context.Context, attempt func(Wait) Attempt) {
+	u := turn{r: t.r}
+	last := attempt(Wait{})
+	for last.Locked {
+		asked := time.Now()
+		err := u.await(ctx, last.Claims)
+		last = attempt(Wait{Waited: true, Took: time.Since(asked), Err: err})
+	}
+	u.endAfter(u.retryWindow(last))
+}
+
+// turn is the state of one writer in Turns.Run.
+type turn struct {
 	r        *Router
-	began    time.Time       // of the first Await
-	waited   time.Duration   // in all calls of Await that have met a lock
+	began    time.Time       // of the first await
+	waited   time.Duration   // in all calls of await that have met a lock
+	grace    time.Duration   // the op.PessimisticLock.GraceMilli of the transactions that it has last met
+	allowed  time.Duration   // by which the waits have extended the request timeout
 	reserved []op.WriterTurn // the last request for each reservation
 }
 
 const (
-	// turnTTL is how long a reservation outlives its node, in addition to the time that the writer's attempts have taken.
+	// turnTTL is how long a reservation outlives its node, in addition to the majority's time for a commit and the time
+	// that the writer's attempts have taken. Nothing renews it during an attempt, so a writer that is stuck loses it.
 	turnTTL = time.Second
 	// turnPoll is how long one request waits.
 	turnPoll = turnTTL / 2
 	// turnBytesMax limits the names of one request.
 	turnBytesMax = 256 << 10
-	// A writer whose condition has failed keeps its turn for as long as it has waited, within these bounds.
+	// A writer that has changed nothing keeps its turn for as long as it has waited, within these bounds.
 	retryWindowMin = 20 * time.Millisecond
 	retryWindowMax = 250 * time.Millisecond
 )
 
 var errTurnInterrupted = fmt.Errorf("%w: the write was interrupted while it waited for a pessimistic transaction"+Unchanged, ErrTryAgain)
 
-// WritersWait reports whether pessimistic locks hold up other writers.
-func (r *Router) WritersWait() bool { return r.writerWait > 0 }
-
-// NewTurn returns a Turn that has reserved nothing.
-func (r *Router) NewTurn() *Turn { return &Turn{r: r} }
-
-// Await reserves names in place of the earlier ones, and returns when none is locked. It takes the locks away once the
-// writer has waited for Config.WriterWait in total.
-func (u *Turn) Await(caller context.Context, names []op.Name) error {
-	r := u.r
-	ctx, cancel := context.WithCancel(r.ctx) // The limits on the client's reads do not apply.
+// await reserves names in place of the earlier ones, and returns when none is locked. It takes the locks away once the
+// writer has waited for Config.WriterWait and the grace of their transactions in total.
+func (u *turn) await(caller context.Context, names []op.Name) error {
+	ctx, cancel := context.WithCancel(u.r.ctx) // The limits on the client's reads do not apply.
 	defer cancel()
 	defer context.AfterFunc(caller, cancel)()
-	u.End()
+	u.endAfter(0)
 	u.divide(names)
-	asked, left := time.Now(), r.writerWait-u.waited
+	asked, earlier := time.Now(), u.waited
 	u.began = cmp.Or(u.began, asked)
 	for after := op.TxnID(0); ; {
-		holder, err := u.ask(ctx, after, left-time.Since(asked))
+		patience := u.r.writerWait + u.grace
+		u.allow(caller, patience)
+		holder, err := u.ask(ctx, after, patience-u.waited)
 		after = max(after, holder)
 		if after != 0 {
-			u.waited = r.writerWait - left + time.Since(asked)
+			u.waited = earlier + time.Since(asked)
 		}
 		switch {
 		case caller.Err() != nil:
@@ -69,8 +107,16 @@ func (u *Turn) Await(caller context.Context, names []op.Name) error {
 	}
 }
 
+// allow extends the request timeout, which does not cover the time for which the writer may wait.
+func (u *turn) allow(ctx context.Context, patience time.Duration) {
+	if pass := pace.ContextOf(ctx); pass != nil && patience > u.allowed {
+		pass.Extend(pass.Left() + patience - u.allowed)
+		u.allowed = patience
+	}
+}
+
 // divide prepares the reservations for names.
-func (u *Turn) divide(names []op.Name) {
+func (u *turn) divide(names []op.Name) {
 	const nameBytes = 16
 	for _, part := range chunk.ByID(names, u.r.Partition) {
 		for some := range chunk.ByWeight(part, turnBytesMax, func(n op.Name) int { return nameBytes + len(n.Key) }) {
@@ -80,7 +126,7 @@ func (u *Turn) divide(names []op.Name) {
 }
 
 // ask sends one request for each reservation, and returns the youngest transaction that still has a lock, or 0.
-func (u *Turn) ask(ctx context.Context, after op.TxnID, left time.Duration) (holder op.TxnID, err error) {
+func (u *turn) ask(ctx context.Context, after op.TxnID, left time.Duration) (holder op.TxnID, err error) {
 	r := u.r
 	// A pipeline does not wait for the same transaction again in each partition.
 	preempts := after != 0 && (left <= 0 || uint64(after) == r.preempted.Load())
@@ -92,88 +138,38 @@ func (u *Turn) ask(ctx context.Context, after op.TxnID, left time.Duration) (hol
 	for i, o := range u.reserved {
 		o.After = after
 		o.WaitMilli = min(max(left, 0), turnPoll, r.GateWait()).Milliseconds() + 1
-		o.TTLMilli = (turnTTL + time.Since(u.began) - u.waited + r.pace.Contention()).Milliseconds()
+		o.TTLMilli = (turnTTL + time.Since(u.began) - u.waited + r.pace.MajorityCommit()).Milliseconds()
 		if preempts {
 			o.Act = op.TurnPreempt
 		}
 		asking.Go(func() { out[i] = r.Do(ctx, []op.Op{&o})[0] })
 	}
 	asking.Wait()
+	u.grace = 0
 	for i := range out {
 		holder = max(holder, out[i].TS)
+		u.grace = max(u.grace, time.Duration(out[i].Int)*time.Millisecond)
 		err = cmp.Or(err, out[i].Err)
 	}
 	return holder, err
 }
 
-// End ends the reservations. It does nothing on a nil Turn.
-func (u *Turn) End() {
-	if u != nil {
-		u.endAfter(0)
+// retryWindow returns how long the reservations outlast the last attempt, unless a write ends them earlier. A writer
+// that has changed nothing has probably lost to the transaction that it has waited for. Its client gets time to try
+// again, because it would otherwise never succeed on a busy key.
+func (u *turn) retryWindow(last Attempt) time.Duration {
+	if !last.Unchanged || u.waited == 0 {
+		return 0
 	}
+	window := min(max(u.waited, retryWindowMin), retryWindowMax) + 2*last.Work
+	return min(window, u.r.writerWait) + u.r.pace.MajorityWrite()
 }
 
-// EndForRetry is End for a writer whose condition has failed, probably because of the transaction that it has waited
-// for. The reservations last until the next write, or until the client has had time to read and write again. It would
-// otherwise never succeed on a busy key. work is the time that the client has spent on its attempt, or 0 if that is unknown.
-func (u *Turn) EndForRetry(work time.Duration) {
-	if u == nil || u.waited == 0 {
-		u.End()
-		return
-	}
-	window := min(max(u.waited, retryWindowMin), retryWindowMax) + 2*work
-	u.endAfter(min(window, u.r.writerWait) + u.r.pace.Write())
-}
-
-func (u *Turn) endAfter(d time.Duration) {
+func (u *turn) endAfter(d time.Duration) {
 	r := u.r
 	for _, o := range u.reserved {
 		o.Act, o.Names, o.TTLMilli = op.TurnEnd, o.Names[:1], d.Milliseconds()
 		r.running.Go(func() { r.Do(r.ctx, []op.Op{&o}) })
 	}
 	u.reserved = nil
-}
-
-// awaitTurn waits until the remaining operations can pass the pessimistic locks, if they have met one. The request
-// timeout does not cover that time.
-func (t *task) awaitTurn() {
-	if !t.locked {
-		return
-	}
-	if t.turn == nil {
-		t.turn = t.r.NewTurn()
-		if pass := pace.ContextOf(t.ctx); pass != nil {
-			pass.Extend(pass.Left() + t.r.writerWait)
-		}
-	}
-	var names []op.Name
-	for _, i := range t.remaining {
-		names = slices.AppendSeq(names, op.Claims(t.ops[i]))
-	}
-	t.cause = cmp.Or(t.turn.Await(t.ctx, names), t.cause)
-	t.freed = true
-	t.allowRetry()
-}
-
-// endTurn ends the turn of a task, if it has one.
-func (t *task) endTurn() {
-	for i := 0; t.turn != nil && i < len(t.ops); i++ {
-		if t.out[i].Succeeded() && !t.out[i].Done && comparesAndSets(t.ops[i]) {
-			t.turn.EndForRetry(0)
-		}
-	}
-	t.turn.End()
-}
-
-// comparesAndSets reports whether a write depends on what its client has read before.
-func comparesAndSets(o op.Op) bool {
-	switch o := o.(type) {
-	case *op.Multi:
-		return len(o.Watches) > 0
-	case *op.Set:
-		return o.Cond >= op.IfEqual
-	case *op.Delete:
-		return o.Cond >= op.IfEqual
-	}
-	return false
 }

@@ -1,11 +1,13 @@
 package router_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -47,6 +49,41 @@ func TestPipelineStaysTogetherBehindALock(t *testing.T) {
 		last := r.Do(t.Context(), ops)[len(ops)-1]
 		if _, _, after := r.Replica(1).Stats(); !last.Succeeded() || after-before > 10 {
 			t.Errorf("%+v after %d log entries", last, after-before)
+		}
+	})
+}
+
+// The grace is longer than the request timeout, which must not end the write.
+func TestWriterWaitsForTheGraceOfATransaction(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 1, 1, op.Newest)
+		defer c.Close()
+		r, write := c.Nodes[0].Router(), &op.Set{Key: []byte("k")}
+		r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: 1, Names: []op.Name{write.Target()}, TTLMilli: 60_000, GraceMilli: 18_000}})
+		began := time.Now()
+		out := r.Do(t.Context(), []op.Op{write})[0]
+		if took := time.Since(began).Round(time.Second); !out.Succeeded() || took != 19*time.Second {
+			t.Errorf("%+v after %v", out, took)
+		}
+	})
+}
+
+func TestWriteRepeatsItsCheckAfterItsTurn(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 1, 1, op.Newest)
+		defer c.Close()
+		r, write := c.Nodes[0].Router(), &op.Set{Key: []byte("k")}
+		r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: 1, Names: []op.Name{write.Target()}, TTLMilli: 60_000}})
+		client, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		ctx := router.WithRecheck(t.Context(), client.Err)
+		if out := r.Do(ctx, []op.Op{write})[0]; out.Err != context.DeadlineExceeded {
+			t.Errorf("the write returned %+v", out)
+		}
+		if out := r.Do(ctx, []op.Op{&op.Get{Key: write.Key}})[0]; out.Err != nil || out.Found {
+			t.Errorf("the read returned %+v", out)
 		}
 	})
 }

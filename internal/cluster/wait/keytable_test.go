@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/net/rpc"
@@ -172,7 +173,7 @@ func TestGracePeriodFollowsThePace(t *testing.T) {
 		onTable(t, func(q table) {
 			q.push()
 			synctest.Wait() // The node may be about to record its own reading.
-			q.n.Router().Pace().Set(0, roundTrip)
+			q.n.Router().Pace().Set(pace.Reading{QuorumRoundTrip: roundTrip})
 			q.n.Waits().Keys().PartitionChanged(1)
 			began := time.Now()
 			later := q.enter(q.t.Context(), "n", 2)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/placement"
@@ -279,7 +280,7 @@ func TestGrantInFlightAtTheDeadlineIsReturned(t *testing.T) {
 func TestGrantAfterTheDeadlineHasTheTimeOfASlowCluster(t *testing.T) {
 	for sync, want := range map[time.Duration]error{time.Millisecond: router.ErrUncertain, 900 * time.Millisecond: nil} {
 		onBothWrites(t, 4500*time.Millisecond, grant, func(t *testing.T, l *scriptedLeader) {
-			l.s.router.Pace().Set(sync, 0)
+			l.s.router.Pace().Set(pace.Reading{Sync: sync})
 			if out := l.wait(t.Context(), 10*time.Millisecond); out.Done != (want == nil) || !errors.Is(out.Err, want) {
 				t.Errorf("with syncs of %v, the wait ended with %v, granted %v", sync, out.Err, out.Done)
 			}

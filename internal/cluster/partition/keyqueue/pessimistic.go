@@ -40,13 +40,14 @@ type PessimisticLocks struct {
 
 // lockHolder is a transaction that has requested locks in this partition.
 type lockHolder struct {
-	id        op.TxnID
-	ends      time.Duration // on the monotonic clock
-	names     []string
-	confirmed bool
-	wounded   bool
-	lost      []op.Name     // a name whose lock was taken away, if one is known
-	dropped   chan struct{} // closed when the locks end; nil unless a writer waits for that
+	id         op.TxnID
+	ends       time.Duration // on the monotonic clock
+	graceMilli int64         // as in op.PessimisticLock
+	names      []string
+	confirmed  bool
+	wounded    bool
+	lost       []op.Name     // a name whose lock was taken away, if one is known
+	dropped    chan struct{} // closed when the locks end; nil unless a writer waits for that
 }
 
 func (x *lockHolder) whenDropped() <-chan struct{} {
@@ -183,7 +184,7 @@ func (a *PessimisticLocks) take(o *op.PessimisticLock) (res op.Result, ended boo
 	if x.wounded {
 		return op.ConflictOn(x.lost...), true
 	}
-	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
+	a.extend(x, o)
 	conflicts := a.conflicts(x, o)
 	for _, other := range conflicts {
 		if other.confirmed || other.id < x.id {
@@ -285,7 +286,7 @@ func (a *PessimisticLocks) confirm(o *op.PessimisticLock) op.Result {
 		return op.ConflictOn(x.lost...)
 	}
 	x.confirmed = true
-	x.ends = a.clock.Mono() + time.Duration(o.TTLMilli)*time.Millisecond
+	a.extend(x, o)
 	res := op.Result{Done: true} // A writer that has taken the locks may have changed nothing, so the validation decides.
 	res.SetContention(op.Contention{Names: x.lost})
 	return res
@@ -294,8 +295,14 @@ func (a *PessimisticLocks) confirm(o *op.PessimisticLock) op.Result {
 // renew extends the locks of a transaction, if it has any.
 func (a *PessimisticLocks) renew(o *op.PessimisticLock) {
 	if x := a.txns[o.Txn]; x != nil {
-		x.ends = max(x.ends, a.clock.Mono()+time.Duration(o.TTLMilli)*time.Millisecond)
+		a.extend(x, o)
 	}
+}
+
+// extend applies the times of a request to its transaction.
+func (a *PessimisticLocks) extend(x *lockHolder, o *op.PessimisticLock) {
+	x.ends = max(x.ends, a.clock.Mono()+time.Duration(o.TTLMilli)*time.Millisecond)
+	x.graceMilli = o.GraceMilli
 }
 
 // drop releases all locks of a holder.

@@ -35,9 +35,8 @@ func (a *PessimisticLocks) RunTurn(ctx context.Context, o *op.WriterTurn) (op.Re
 	timer := time.NewTimer(time.Duration(o.WaitMilli) * time.Millisecond)
 	defer timer.Stop()
 	for {
-		holder, dropped := a.updateTurn(o)
-		res := op.Result{Done: holder == 0, TS: holder}
-		if res.Done || holder > o.After {
+		res, dropped := a.updateTurn(o)
+		if res.Done || res.TS > o.After {
 			return res, nil
 		}
 		select {
@@ -52,9 +51,9 @@ func (a *PessimisticLocks) RunTurn(ctx context.Context, o *op.WriterTurn) (op.Re
 	}
 }
 
-// updateTurn applies a request to its reservation. It returns the youngest transaction that has locked one of the names,
-// or 0, and a channel that is closed when that transaction's locks end.
-func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, dropped <-chan struct{}) {
+// updateTurn applies a request to its reservation. Unless the result is Done, the channel is closed when the locks of
+// the transaction in the result end.
+func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (res op.Result, dropped <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.purge()
@@ -70,17 +69,21 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, drop
 		if u != nil && ttl > 0 {
 			a.ending[o.ID] = u
 		}
-		return 0, nil
+		return op.Result{Done: true}, nil
 	}
+	var youngest op.TxnID
 	for _, key := range u.keys {
 		switch l := a.names[key]; {
 		case l == nil:
 		case o.Act == op.TurnPreempt && l.by.id <= o.After: // A late copy leaves later transactions alone.
 			l.by.lost = []op.Name{l.name}
 			a.drop(l.by)
-		case l.by.id > youngest:
-			youngest, dropped = l.by.id, l.by.whenDropped()
-			u.awaited = key
+		default:
+			res.Int = max(res.Int, l.by.graceMilli)
+			if l.by.id > youngest {
+				youngest, dropped = l.by.id, l.by.whenDropped()
+				u.awaited = key
+			}
 		}
 	}
 	after := max(u.after, o.After, youngest)
@@ -89,7 +92,8 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (youngest op.TxnID, drop
 	}
 	a.freed = a.freed || after > u.after
 	u.after = after
-	return youngest, dropped
+	res.Done, res.TS = youngest == 0, youngest
+	return res, dropped
 }
 
 func (a *PessimisticLocks) reserve(o *op.WriterTurn, ttl time.Duration) *turn {

@@ -169,7 +169,7 @@ func TestOwnerThatHasLeftLosesItsTurn(t *testing.T) {
 // The cluster slows down after the waiter's time has begun.
 func TestWaiterHasTheTimeOfASlowCluster(t *testing.T) {
 	slow := new(pace.Meter)
-	slow.Set(900*time.Millisecond, 0)
+	slow.Set(pace.Reading{Sync: 900 * time.Millisecond})
 	for early, grace := range map[bool]time.Duration{false: turnGrace + 2*slow.Commit(), true: detachGrace + slow.Write()} {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
@@ -193,7 +193,7 @@ func TestNewLeaderWaitsForDistantWaiters(t *testing.T) {
 	r := newHarness(t)
 	r.pass(time.Hour)
 	r.w.pace = new(pace.Meter)
-	r.w.pace.Set(0, roundTrip)
+	r.w.pace.Set(pace.Reading{QuorumRoundTrip: roundTrip})
 	r.w.lead()
 	near := r.add(Call{Acquire: exclusive("near"), Waited: time.Minute})
 	r.pass(FailoverGrace + failoverRoundTrips*roundTrip - 1)

@@ -31,7 +31,9 @@ func (m *Monitor) Condition(node string) placement.Condition {
 }
 
 func (m *Monitor) ownVerdicts() ownVerdicts {
-	return ownVerdicts{speed: m.syncs.read(), failure: m.penalty.read(m.cfg.Clock.Mono())}
+	own := ownVerdicts{speed: m.syncs.read()}
+	own.failure = m.penalty.read(m.cfg.Clock.Mono())
+	return own
 }
 
 func conditionOf(stats nodeStats, own ownVerdicts) placement.Condition {
@@ -53,23 +55,7 @@ func (m *Monitor) watchSyncs(ctx context.Context) {
 		runtime.Gosched()
 		cpuWait := time.Since(due)
 		now := m.cfg.Clock.Mono()
-		syncs, roundTrips := m.peerTimes(now)
-		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, syncs)
-		m.cfg.Router.Pace().Set(upperMedian(append(syncs, m.syncs.read().high)), upperMedian(roundTrips))
+		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, m.peerTimes(now).syncs)
+		m.setPace()
 	}
-}
-
-// peerTimes returns diskSpeed.high of the other nodes that have recently reported one, and the round trips to them.
-func (m *Monitor) peerTimes(now time.Duration) (syncs, roundTrips []time.Duration) {
-	for _, node := range m.Peers() {
-		seen, polled := m.cache.get(node)
-		if !polled || now-seen.at > peerSpeedFor {
-			continue
-		}
-		if _, own := seen.status.verdicts(); own.speed.high > 0 {
-			syncs = append(syncs, own.speed.high)
-		}
-		roundTrips = append(roundTrips, seen.status.roundTrip())
-	}
-	return syncs, roundTrips
 }

@@ -30,6 +30,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
+	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -94,6 +95,8 @@ type Monitor struct {
 	sampler       sampler
 	workloads     atomic.Pointer[map[string]*placement.Workload] // by node ID; only on the meta leader
 	pollRequested chan struct{}
+	// quorumRoundTrip is the last peerTimes.quorumRoundTrip, as a time.Duration.
+	quorumRoundTrip atomic.Int64
 }
 
 // New returns a Monitor and registers its RPC handler.
@@ -233,6 +236,9 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
 	resp := m.local.since(req.since, m.cfg.Clock.Mono())
 	resp.own = m.ownVerdicts()
+	if m.cfg.Router.Version().Get() >= op.V8 {
+		resp.own.quorumRoundTrip = time.Duration(m.quorumRoundTrip.Load())
+	}
 	// A leader that waits for a commit must learn of a slow sync here before the next reading.
 	resp.own.speed.high = max(resp.own.speed.high, m.cfg.Log.SyncProgress().Latest())
 	return resp, nil

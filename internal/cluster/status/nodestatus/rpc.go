@@ -32,8 +32,15 @@ type statusResponse struct {
 
 // ownVerdicts is what a node has found out about itself.
 type ownVerdicts struct {
-	speed   diskSpeed
-	failure leaderFailure `codec:"omitempty"`
+	speed            diskSpeed
+	optionalVerdicts `codec:"omitempty"`
+}
+
+// optionalVerdicts is the end of ownVerdicts, which is not sent if it is zero.
+type optionalVerdicts struct {
+	failure leaderFailure
+	// quorumRoundTrip is the time in which the node reaches a majority. It is 0 below cluster version 8.
+	quorumRoundTrip time.Duration `codec:"omitempty"`
 }
 
 // summaryResponse holds the groups that changed.

@@ -49,7 +49,10 @@ func (s *surveyor) runRound(ctx context.Context) {
 	peers := s.m.Peers()
 	regular := s.regularNodes(peers)
 	var wg sync.WaitGroup
-	wg.Go(func() { s.m.probe(ctx, regular) })
+	wg.Go(func() {
+		s.m.probe(ctx, regular)
+		s.m.setPace() // The deadlines of commits follow a slowdown only once the others have reported it.
+	})
 	due := s.followSummary(ctx, peers, regular)
 	suspects := slices.DeleteFunc(slices.Clone(peers), func(node string) bool { return !due[node] || slices.Contains(regular, node) })
 	s.m.probe(ctx, rotate(suspects, s.round, suspectPollsMax))
