@@ -17,18 +17,12 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// promptPop is how long a first attempt may take and still count as a command that did not wait.
-// Such a command is answered even if the client has closed its sending half, as a shell pipe does.
-const promptPop = 100 * time.Millisecond
-
 var errWrongType = resp.Error(command.StatusText[op.WrongType])
 
 // blockedPop is a blocking popCommand outside a transaction.
 type blockedPop struct {
 	*popCommand
-	client *command.Client
-	conn   context.Context // ends with the connection
-	began  time.Time       // zero once the command has blocked
+	consumer
 
 	state popState
 	got   popped
@@ -54,16 +48,13 @@ const (
 
 // popOrWait executes a blocking command outside a transaction.
 func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, began: received}
+	p := &blockedPop{popCommand: b, consumer: consumer{client: c.Client, conn: ctx, received: received}}
 	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: p.typ, Try: p.tryFirst, TryLast: p.tryLast})
 	if block == nil {
 		return nil, p.finish(ctx, c, op.Outcome{Err: err})
 	}
-	p.state, p.began = popBlocked, time.Time{}
-	begin := func(ctx context.Context, done func(op.Outcome)) {
-		block(ctx, func(err error) { done(op.Outcome{Err: err}) })
-	}
-	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: p.finish}, nil
+	p.state = popBlocked
+	return &command.Wait{Timeout: b.wait, Begin: p.begin(block), Finish: p.finish}, nil
 }
 
 // distinctNames returns keys without repetitions and the empty name.
@@ -121,22 +112,12 @@ func (p *blockedPop) tryLast(keys [][]byte) wait.TryResult {
 	})
 }
 
-// attempt calls take, which sets p.got, unless the client has gone or lost its permissions.
+// attempt makes one attempt with take, which sets p.got.
 func (p *blockedPop) attempt(take func(context.Context, *command.Call) (wait.TryResult, error)) wait.TryResult {
-	if p.abandonIfGone() {
-		return wait.Complete
-	}
-	c := p.client.NewCall(&resp.Writer{})
-	if p.state == popBlocked {
-		c = p.client.Host.Background()
-		p.err = c.Host.Reauthorize()
-	}
-	result := wait.Complete
-	if p.err == nil {
-		result, p.err = take(context.WithoutCancel(p.conn), c) // a cancelled pop has an unknown outcome
-	}
-	if p.err != nil {
-		p.got, result = popped{}, wait.Complete
+	result, err := p.consume(take)
+	p.err = err
+	if err != nil || result != wait.Complete {
+		p.got = popped{}
 	}
 	if result == wait.Complete {
 		p.state = popComplete
@@ -241,18 +222,13 @@ func (p *blockedPop) decodeReply(reply command.LeaderReply, db op.DB) (popped, e
 
 // abandonIfGone reports whether the client has gone, and then puts back what was taken for it.
 func (p *blockedPop) abandonIfGone() bool {
-	if clientGone(p.conn, p.client, p.began) {
+	if p.gone() {
 		if len(p.got.elements) > 0 {
 			_ = p.putBack(context.WithoutCancel(p.conn), p.client.Host.Background()) // there is no client to report a failure to
 		}
 		p.state, p.got = popAbandoned, popped{}
 	}
 	return p.state == popAbandoned
-}
-
-// clientGone reports whether the client of a command that began at the given time has gone.
-func clientGone(conn context.Context, c *command.Client, began time.Time) bool {
-	return conn.Err() != nil || c.Conn.Gone != nil && time.Since(began) > promptPop && c.Conn.Gone()
 }
 
 // putBack returns the popped elements to the end that they came from. A moved element returns only

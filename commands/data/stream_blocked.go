@@ -9,7 +9,6 @@ import (
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/resp"
 )
 
 // blockedRead is an XREAD with BLOCK outside a transaction.
@@ -82,25 +81,19 @@ func checkLateReply(ctx context.Context, c *command.Call, out []op.Outcome) erro
 type blockedGroupRead struct {
 	*streamRead
 	ops    []op.Op
-	client *command.Client
-	conn   context.Context // ends with the connection
-	began  time.Time       // zero once the command has blocked
+	reader consumer
 
 	out []op.Outcome
 	err error
 }
 
 func (b *blockedGroupRead) readOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-	b.client, b.conn, b.began = c.Client, ctx, received
+	b.reader = consumer{client: c.Client, conn: ctx, received: received}
 	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: op.TypeStream, Group: b.group, Try: b.attempt})
 	if block == nil {
 		return nil, b.finish(ctx, c, op.Outcome{Err: err})
 	}
-	b.began = time.Time{}
-	begin := func(ctx context.Context, done func(op.Outcome)) {
-		block(ctx, func(err error) { done(op.Outcome{Err: err}) })
-	}
-	return &command.Wait{Timeout: b.wait, Begin: begin, Finish: b.finish}, nil
+	return &command.Wait{Timeout: b.wait, Begin: b.reader.begin(block), Finish: b.finish}, nil
 }
 
 func (b *blockedGroupRead) finish(_ context.Context, c *command.Call, waited op.Outcome) error {
@@ -113,25 +106,22 @@ func (b *blockedGroupRead) finish(_ context.Context, c *command.Call, waited op.
 // attempt implements wait.KeyCommand.Try. It takes nothing from a reserved stream, but still creates
 // the consumer there.
 func (b *blockedGroupRead) attempt(keys [][]byte, reserved []bool) wait.TryResult {
-	if clientGone(b.conn, b.client, b.began) {
-		b.err = command.ErrClientGone
-		return wait.Complete
-	}
-	c := b.client.NewCall(&resp.Writer{})
-	if b.began.IsZero() {
-		c = b.client.Host.Background()
-		b.err = c.Host.Reauthorize()
-	}
-	if b.err == nil {
-		b.out, b.err = deliver(context.WithoutCancel(b.conn), c, b.opsFor(keys, reserved)) // a cancelled write has an unknown outcome
-	}
-	switch {
-	case b.err != nil || slices.ContainsFunc(b.out, wait.HasEntries):
-		return wait.Complete
-	case slices.ContainsFunc(b.out, func(out op.Outcome) bool { return out.Int > 0 }):
-		return wait.Reserved
-	}
-	return wait.Empty
+	result, err := b.reader.consume(func(ctx context.Context, c *command.Call) (wait.TryResult, error) {
+		out, err := deliver(ctx, c, b.opsFor(keys, reserved))
+		if err != nil {
+			return wait.Complete, err
+		}
+		b.out = out
+		switch {
+		case slices.ContainsFunc(out, wait.HasEntries):
+			return wait.Complete, nil
+		case slices.ContainsFunc(out, func(out op.Outcome) bool { return out.Int > 0 }):
+			return wait.Reserved, nil
+		}
+		return wait.Empty, nil
+	})
+	b.err = err
+	return result
 }
 
 func (b *blockedGroupRead) opsFor(keys [][]byte, reserved []bool) []op.Op {

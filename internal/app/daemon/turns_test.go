@@ -1,0 +1,134 @@
+package daemon
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/node"
+	"kahuna/raftgroup/simnet"
+)
+
+// In these tests, the tags a and b are in different partitions.
+
+// A consumer's attempt waits for a pessimistic transaction. The consumer takes nothing if it has ended meanwhile.
+func TestConsumerEndsWhileItWaitsForItsTurn(t *testing.T) {
+	simulate(t, configWith(t, "partitions", "2"), 1, func(s *simulated) {
+		const read = "XREADGROUP GROUP g first BLOCK 0 NOACK STREAMS "
+		c, admin := s.dial(0), s.dial(0)
+		for _, streams := range []string{"{a}s >", "{a}s {a}t > >", "{a}s {b}t > >"} {
+			for _, event := range []string{"nothing", "disconnect", "revocation"} {
+				for _, key := range []string{"{a}s", "{a}t", "{b}t"} {
+					c.do("DEL "+key, "XGROUP CREATE "+key+" g 0 MKSTREAM")
+				}
+				admin.do("ACL SETUSER worker on >secret ~* +@all")
+				c.do("BEGIN PESSIMISTIC", "XADD {a}s * order 1")
+				var gone atomic.Bool
+				reply := make(chan string)
+				go func() { reply <- serveOnce(s, 0, &gone, "AUTH worker secret", read+streams) }()
+				time.Sleep(300 * time.Millisecond)
+				gone.Store(event == "disconnect")
+				if event == "revocation" {
+					admin.do("ACL SETUSER worker -xreadgroup")
+				}
+				c.do("COMMIT")
+				got := <-reply
+				taken := c.do("XREADGROUP GROUP g next STREAMS {a}s >").Nil()
+				if want := event == "nothing"; taken != want || strings.Contains(got, "order") != want {
+					t.Errorf("%s after %s: the entry was taken: %v, and the reply is %q", streams, event, taken, got)
+				}
+			}
+		}
+	})
+}
+
+// The second of two transactions locks the list before the consumer that the first has woken can pop.
+func TestConsumerIsUnblockedWhileItWaitsForItsTurn(t *testing.T) {
+	simulate(t, configWith(t, "partitions", "2"), 1, func(s *simulated) {
+		first, second, consumer := s.dial(0), s.dial(0), s.dial(0)
+		id := plain(consumer.do("CLIENT ID"))
+		for _, pop := range []string{"BLPOP {a}l 0", "BLMOVE {a}l {a}m LEFT LEFT 0", "BLMOVE {a}l {b}m LEFT LEFT 0"} {
+			var running sync.WaitGroup
+			running.Go(func() { consumer.want("nil", pop) })
+			first.do("BEGIN PESSIMISTIC", "RPUSH {a}l x")
+			running.Go(func() { second.do("BEGIN PESSIMISTIC", "LLEN {a}l") })
+			time.Sleep(time.Second)
+			first.do("COMMIT")
+			time.Sleep(300 * time.Millisecond)
+			first.want(1, "CLIENT UNBLOCK "+id)
+			time.Sleep(2 * time.Second) // The consumer takes the lock away.
+			running.Wait()
+			second.do("ROLLBACK")
+			first.want("x", "LPOP {a}l")
+		}
+	})
+}
+
+// A fenced commit has an intent on the key and checks the lock. Its rivals have one on the lock and need the key.
+func TestFencedCommitBesideTransactionsThatExtend(t *testing.T) {
+	longtest.SkipIfShort(t)
+	simulate(t, configWith(t, "partitions", "2"), 3, func(s *simulated) {
+		time.Sleep(time.Minute) // The leaders are balanced by then.
+		s.Net.SetFaults(simnet.Faults{DelayMax: 2 * time.Millisecond})
+		var workers sync.WaitGroup
+		for i := range 4 {
+			c := s.dial(i % 3)
+			fence := " v IFHELD {b}workers " + plain(c.do("LOCK {b}workers # 600000 PERMITS 4"))
+			workers.Go(func() {
+				for range 100 {
+					began := time.Now()
+					switch i {
+					case 0:
+						c.try("BEGIN", "KSET {a}total"+fence, "COMMIT") // It may conflict on the key.
+					case 1:
+						c.do("BEGIN", "KSET {a}own"+fence, "COMMIT")
+					default:
+						c.do("MULTI", fmt.Sprint("SET {a}total ", i), "LOCKEXTEND {b}workers # 600000", "EXEC")
+					}
+					if took := time.Since(began); took > 1500*time.Millisecond {
+						t.Errorf("a transaction of worker %d took %v", i, took)
+						return
+					}
+					time.Sleep(10 * time.Millisecond)
+				}
+			})
+		}
+		workers.Wait()
+	})
+}
+
+// Between distant sites, a writer gives a transaction more time, but only while its client keeps it going.
+func TestWriterDoesNotWaitLongForAHungClientOfADistantSite(t *testing.T) {
+	longtest.SkipIfShort(t)
+	simulate(t, configWith(t), 3, func(s *simulated) {
+		s.Net.SetFaults(simnet.Faults{Latency: 100 * time.Millisecond})
+		time.Sleep(10 * time.Second)
+		leader := s.AwaitLeader(1)
+		s.dial(leader).do("BEGIN PESSIMISTIC TIMEOUT 60000", "GET k")
+		began := time.Now()
+		s.dial(leader).do("SET k v")
+		if took := time.Since(began); took < time.Second || took > 3*time.Second {
+			t.Errorf("the write took %v", took)
+		}
+	})
+}
+
+// Release 1.6.0 knows neither the owner in the check of a hold nor the grace of a lock.
+func TestFencedPessimisticTransactionBeforeFinalization(t *testing.T) {
+	simulate(t, configWith(t), 0, func(s *simulated) {
+		s.tune = func(_ int, c *node.Config) {
+			c.VersionsBehind, c.ManualFinalize = 1, true
+			disk := new(member)
+			disk.syncTime.Store(int64(10 * time.Millisecond))
+			c.Log.Sync = disk.sync
+		}
+		s.start(0)
+		s.WaitReady(0)
+		c := s.dial(0)
+		c.want("v", "BEGIN PESSIMISTIC", "KSET k v IFHELD l "+plain(c.do("LOCK l me 60000")), "COMMIT", "GET k")
+	})
+}
