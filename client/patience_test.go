@@ -114,6 +114,15 @@ func TestEstimatesKeepSlowRequestsAlive(t *testing.T) {
 	}
 }
 
+func TestLongWaitRepeatsASlowGrantOnce(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveEstimates(patientHello, "LOCK ", func() { f.stall(slowestTransaction) })
+		if err := perform(seconds(t, 60), p, "lease", Forever); err != nil || len(f.called("LOCK ")) != 2 {
+			t.Errorf("%v after %q", err, f.called("LOCK "))
+		}
+	})
+}
+
 func TestWriteOutlastsALateSlowdown(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
 		f.serveEstimates(fastHello, "KSET", func() { f.stall(slowestTransaction) })

@@ -755,6 +755,12 @@ simulated("a write outlasts a late slowdown", async (client, server) => {
   await client.set("a", 1);
 });
 
+simulated("no estimate ends the transfer of a large value", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  server.delaysMs = { "KGET a": 20_000 };
+  await client.get("a");
+});
+
 simulated("timely replies need no estimate", async (client, server) => {
   server.on("LOCK", null, 3);
   await perform("lease", client);

@@ -969,6 +969,12 @@ class Timeouts(unittest.TestCase):
         await client.set("a", 1)
 
     @simulated
+    async def test_no_estimate_ends_the_transfer_of_a_large_value(self, client: Client, server: Server) -> None:
+        server.on("HELLO", FAST_HELLO)
+        server.delays = {"KGET a": 20}
+        await client.get("a")
+
+    @simulated
     async def test_timely_replies_need_no_estimate(self, client: Client, server: Server) -> None:
         server.on("LOCK", None, 3)
         await perform("lease", client, None)
