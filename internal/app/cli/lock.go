@@ -21,7 +21,7 @@ resource), KAHUNA_LOCK_OWNER and KAHUNA_LOCK_TTL_MS. Several locks are acquired 
 The job is the command with everything that it has started. SIGTERM, SIGINT, SIGHUP and SIGQUIT reach the
 command's process group. Once the command has exited, the job's other groups get SIGTERM, and the lock is
 kept until the whole job has ended. Another Ctrl-C then kills what remains. Daemons keep running, without
-the lock, if the command exits with 0 or was not signaled.
+the lock, if the command exits with 0 or was not signaled. Start a service with setsid to make it a daemon.
 
 The lock is renewed every third of its TTL. If it cannot be renewed, the job gets SIGTERM, then SIGKILL after
 the grace period, before the lock expires. If kahuna lock is killed, the job is killed too.

@@ -2,6 +2,7 @@ package lockrun
 
 import (
 	"fmt"
+	"os"
 	"syscall"
 )
 
@@ -9,9 +10,20 @@ import (
 type descendant struct {
 	pid, parent, group, session int
 	name                        string
-	began                       string // the start time, which distinguishes it from a later process with the same PID
+	began                       int64 // the start time, in ticks since boot
 	ignored, caught             signalSet
 }
+
+// processID distinguishes a process from a later one with the same PID.
+type processID struct {
+	pid   int
+	began int64
+}
+
+func (r descendant) id() processID { return processID{r.pid, r.began} }
+
+// isOrphan reports whether this process has adopted r. It is also true for the command.
+func (r descendant) isOrphan() bool { return r.parent == os.Getpid() }
 
 func (r descendant) String() string { return fmt.Sprintf("%s (%d)", r.name, r.pid) }
 
@@ -28,3 +40,5 @@ func (r descendant) inBackground() bool {
 type signalSet uint64
 
 func (set signalSet) has(s syscall.Signal) bool { return set&(1<<(s-1)) != 0 }
+
+func (set *signalSet) add(s syscall.Signal) { *set |= 1 << (s - 1) }

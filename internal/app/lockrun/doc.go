@@ -17,8 +17,9 @@
 // The invariant needs the wait for the whole job, but not a signal to all of it. So the command runs its own shutdown:
 //
 //  1. A terminating signal goes only to the command's process group.
-//  2. Once the command has exited, each other group gets SIGTERM when it has lost its parent.
-//  3. If the command has succeeded, its daemons are no part of the job.
+//  2. Once the command has exited, each other group gets SIGTERM when it has lost its parent. A possible
+//     cleanup and the daemons get it later, within a bound.
+//  3. If the command has succeeded, its daemons are no part of the job. They include what it has started since the signal.
 //  4. After a loss, or the death of the holder, all descendants are stopped.
 //
 // Neither process protects against a pause of the whole machine; the fencing token covers that case.

@@ -1,8 +1,10 @@
 package lockrun
 
 import (
+	"os"
 	"slices"
 	"syscall"
+	"time"
 )
 
 // noGroup is the ID of no process group. A group from outside the PID namespace has the ID 0.
@@ -13,24 +15,36 @@ func (p *process) inCommandGroup(r descendant) bool {
 	return r.group == p.sharedGroup || r.group == p.cmd.Process.Pid
 }
 
-// getsForwarded reports whether forward reaches r.
-func (p *process) getsForwarded(r descendant) bool {
-	return p.inCommandGroup(r) || p.terminated[r.group]
-}
-
 // recipients returns the members that are not in known and can get a terminating signal, parents first. It omits
 // spared daemons, and the job of a nested holder, which forwards the signal itself.
 func (p *process) recipients(known map[int]bool) []descendant {
 	return p.tree.members(known, func(r descendant) bool { return isHelper(r) || p.isSpared(r) })
 }
 
-// forward sends s to the command's group, and to the groups that are already being terminated. It resumes stopped
-// members. If delivered is set, the shared group has already received s.
+// cancel forwards the signal of e, and records the cancellation.
+func (p *process) cancel(e event) {
+	p.cancellation.begin(e)
+	members, reached := p.signalOwnGroup(e.Signal, e.Delivered)
+	if !e.Delivered && reached == noGroup { // The signal is still to be sent.
+		p.cancellation.begin(e)
+	}
+	p.sendAll(e.Signal, members, p.inCommandGroup, reached)
+	p.cancellation.observe(members)
+}
+
+// forward sends s to the command's group, and resumes its stopped members. If delivered is set, the shared group has already received s.
 //
 // Other groups get no signal, because programs create them to keep signals away from a task or a cleanup.
 // No process is stopped meanwhile, because runuser and su stop themselves when they see a child stop.
 func (p *process) forward(s syscall.Signal, delivered bool) {
-	reached := noGroup // a group that has received s
+	members, reached := p.signalOwnGroup(s, delivered)
+	p.sendAll(s, members, p.inCommandGroup, reached)
+}
+
+// signalOwnGroup sends s to the command's group if that needs no process table. It returns the recipients, and
+// the group that has received s.
+func (p *process) signalOwnGroup(s syscall.Signal, delivered bool) (members []descendant, reached int) {
+	reached = noGroup
 	wholeGroup := p.cmd.SysProcAttr.Setpgid && !p.sparing
 	hidden := !p.hasExited() && !inTable(p.cmd.Process.Pid)
 	switch {
@@ -43,86 +57,120 @@ func (p *process) forward(s syscall.Signal, delivered bool) {
 		p.signal(syscall.SIGCONT)
 		reached = p.cmd.Process.Pid
 	}
-	known := map[int]bool{}
-	for again := true; again; {
-		members := p.recipients(known)
-		for _, r := range members {
-			known[r.pid] = true
-		}
-		members = slices.DeleteFunc(members, func(r descendant) bool { return !p.getsForwarded(r) })
-		singly := p.send(s, members, reached)
-		// A process that is signaled singly may have forked since the table was read. But if
-		// a process survives s, a new one may be its cleanup.
-		again = singly && !slices.ContainsFunc(members, func(r descendant) bool { return r.survives(s) })
-	}
+	return p.recipients(nil), reached
 }
 
-// send sends s to members, except those of the group reached, and resumes all of them. Parents get s before their
-// children, so that a script does not go on to its next step.
+// sendAll sends s to the selected members, except those of the group reached, and resumes all selected ones.
 //
-// send prefers a signal to a whole group, which includes a child that is just being forked. That is impossible if the
-// group can contain unrelated processes or spared daemons. send reports whether it has signaled a process singly.
-func (p *process) send(s syscall.Signal, members []descendant, reached int) (singly bool) {
+// It prefers a signal to a whole group, which includes a child that is just being forked. That is impossible if the
+// group can contain unrelated processes or spared daemons.
+func (p *process) sendAll(s syscall.Signal, members []descendant, selected func(descendant) bool, reached int) {
+	singly := func(r descendant) bool {
+		mixed := r.group == p.sharedGroup || p.sparing && p.inCommandGroup(r)
+		reserved := r.group <= 1 // kill(2) gives 0 and -1 other meanings.
+		return selected(r) && r.group != reached && (mixed || reserved)
+	}
+	p.sendSingly(s, members, singly)
 	groups := map[int]bool{reached: true}
 	for _, r := range members {
-		if r.caught.has(s) {
-			p.cleaning[r.pid] = r.began
-		}
-		mixed := r.group == p.sharedGroup || p.sparing && p.inCommandGroup(r)
-		switch {
-		case groups[r.group]:
-		case mixed, r.group <= 1: // kill(2) gives 0 and -1 other meanings.
-			if r.signal(s) != syscall.EPERM {
-				singly = true
-			}
-		default:
+		if selected(r) && !singly(r) && !groups[r.group] {
 			groups[r.group] = true
 			syscall.Kill(-r.group, s)
 		}
 	}
 	for _, r := range slices.Backward(members) {
-		r.signal(syscall.SIGCONT)
+		if selected(r) {
+			r.signal(syscall.SIGCONT)
+		}
 	}
-	return singly
 }
 
-// terminateGroups sends SIGTERM to the groups of members.
+// sendSingly sends s to each selected member. Parents get s before their children, so that a script does not go on to its next step.
+//
+// A member can fork after the process table was read, so sendSingly reads the table again. A new process gets s
+// if it started before its parent got s. A later one may be a cleanup. The parent of an orphan is
+// unknown, so the last signal to any parent counts for it.
+func (p *process) sendSingly(s syscall.Signal, members []descendant, selected func(descendant) bool) {
+	known, isParent := map[int]bool{}, map[int]bool{}
+	sentAt := map[int]moment{} // by PID; the entry of this process is for orphans
+	survived := false          // whether a recipient can have started a cleanup
+	for first := true; ; first = false {
+		for _, r := range members {
+			known[r.pid] = true
+			isParent[r.parent] = true
+		}
+		sent, all, orphansUntil := false, first || !survived, sentAt[os.Getpid()]
+		for _, r := range members {
+			missed := all || r.startedBefore(sentAt[r.parent])
+			if !missed || !selected(r) {
+				continue
+			}
+			at, err := p.sendTo(r, s)
+			if err == syscall.EPERM {
+				continue
+			}
+			sent = true
+			sentAt[r.pid] = at
+			if !survived || first && isParent[r.pid] {
+				orphansUntil = at
+			}
+			survived = survived || r.survives(s)
+		}
+		if !sent {
+			return
+		}
+		sentAt[os.Getpid()] = orphansUntil
+		members = p.recipients(known)
+	}
+}
+
+// sendTo sends s to r. It returns the last moment until which no child of r can be a reaction to s.
+func (p *process) sendTo(r descendant, s syscall.Signal) (moment, error) {
+	if !r.ignored.has(s) {
+		p.reached[r.id()] = true
+	}
+	at := currentMoment()
+	err := r.signal(s)
+	if !r.survives(s) {
+		at = currentMoment()
+	}
+	return at, err
+}
+
+// terminateGroups sends SIGTERM to the groups of members, except the command's and those that have got it.
 func (p *process) terminateGroups(members []descendant) {
-	p.send(syscall.SIGTERM, members, noGroup)
+	groups := map[int]bool{}
 	for _, r := range members {
-		p.terminated[r.group] = true
+		if !p.inCommandGroup(r) && p.terminated[r.group].IsZero() {
+			groups[r.group] = true
+			p.terminated[r.group] = time.Now()
+		}
 	}
+	p.sendAll(syscall.SIGTERM, members, func(r descendant) bool { return groups[r.group] }, noGroup)
 }
 
-// terminateAll sends SIGTERM to the whole job, including its daemons. If forwarded is set, it omits the groups that forward reaches.
+// terminateAll sends SIGTERM to the whole job, including its daemons and nested jobs. If forwarded is set, it omits the command's group.
 func (p *process) terminateAll(forwarded bool) {
 	p.sparing = false
-	others := slices.DeleteFunc(p.recipients(nil), p.getsForwarded) // read before the command can start a cleanup
+	members := p.recipients(nil) // read before the command can start a cleanup
+	for _, r := range p.tree.members(nil, nil) {
+		if r.name == guardianName && isHelper(r) {
+			r.signal(outerLoss)
+		}
+	}
 	if !forwarded {
 		p.forward(syscall.SIGTERM, false)
 	}
-	p.terminateGroups(others)
+	p.terminateGroups(members)
 }
 
-// terminateOrphans sends SIGTERM once to each group, other than the command's, that has no parent left in the job.
-func (p *process) terminateOrphans() {
-	members := p.recipients(nil)
-	groupOf, hasParent := map[int]int{}, map[int]bool{}
-	for _, r := range members {
-		groupOf[r.pid] = r.group
-		if group, inJob := groupOf[r.parent]; inJob && group != r.group {
-			hasParent[r.group] = true
-		}
-	}
-	p.terminateGroups(slices.DeleteFunc(members, func(r descendant) bool { return p.getsForwarded(r) || hasParent[r.group] }))
+// terminateOtherGroups sends SIGTERM to all leftovers outside the command's group, even if they have got it before.
+func (p *process) terminateOtherGroups() {
+	clear(p.terminated)
+	p.terminateGroups(p.recipients(nil))
 }
 
 // terminateBackground sends SIGTERM to the members of the command's group that a script has started with &, which ignore Ctrl-C.
 func (p *process) terminateBackground() {
-	for _, r := range p.recipients(nil) {
-		if p.inCommandGroup(r) && r.inBackground() {
-			p.cleaning[r.pid] = r.began
-			r.signal(syscall.SIGTERM)
-		}
-	}
+	p.sendSingly(syscall.SIGTERM, p.recipients(nil), func(r descendant) bool { return p.inCommandGroup(r) && r.inBackground() })
 }

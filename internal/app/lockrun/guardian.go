@@ -30,7 +30,7 @@ func Guard() int {
 	setName(guardianName)
 	socket := openSocket(fd)
 	send, decoder := sender(socket), gob.NewDecoder(socket)
-	signals := listen(slices.Concat(ending, informational))
+	signals := listen(slices.Concat(ending, informational, []os.Signal{outerLoss}))
 	send(report{Kind: reportReady})
 	var spec jobSpec
 	if decoder.Decode(&spec) == nil { // Otherwise the holder has given up.

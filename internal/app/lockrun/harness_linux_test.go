@@ -235,6 +235,7 @@ func (s *script) tryFeed(line string) error {
 // interrupt presses Ctrl-C, or sends SIGINT to the holder if there is no terminal.
 func (s *script) interrupt() {
 	if s.keyboard != nil {
+		time.Sleep(deliveryLag) // makes the running processes older than the signal
 		s.keyboard.WriteString("\x03")
 	} else {
 		syscall.Kill(s.holder, syscall.SIGINT)

@@ -161,6 +161,7 @@ func (j *holder) forward(s syscall.Signal) {
 
 // forwardMerged sends the terminating signals of received, and those that are pending, once each.
 func (j *holder) forwardMerged(received []syscall.Signal) {
+	noticed := currentMoment()
 	delivered := j.groupSignals()
 	if len(received)+len(delivered)+len(j.signals) == 0 {
 		return
@@ -184,7 +185,7 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
 		j.interrupted = j.interrupted || s == syscall.SIGINT
-		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), HungUp: hungUp})
+		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp})
 	}
 }
 

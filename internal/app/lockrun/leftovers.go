@@ -1,36 +1,73 @@
 package lockrun
 
 import (
-	"os"
 	"os/signal"
 	"slices"
 	"syscall"
 )
 
 // spareDaemons removes the command's daemons from the job, if the process table can show them.
-func (p *process) spareDaemons() { p.sparing = p.adoptErr == nil && hasTable() }
+//
+// A process that started within deliveryLag of Ctrl-C can be older or newer than the signal. It counts as
+// newer only if the command has survived the signal and has left no other step.
+func (p *process) spareDaemons() {
+	p.sparing = p.adoptErr == nil && hasTable()
+	p.daemonsFrom = p.cancellation.earliest
+	if p.exitedAt.since(p.daemonsFrom) < survivalTime || len(p.leftovers()) > 0 {
+		p.daemonsFrom = p.cancellation.latest
+	}
+}
 
-// isSpared reports whether r is a daemon that spareDaemons has removed from the job. A daemon has
-// left the command's session, or runs under nohup and is not handling a signal.
+// isSpared reports whether spareDaemons has removed r and its descendants from the job.
 func (p *process) isSpared(r descendant) bool {
-	otherSession := r.session != p.session && r.session != p.cmd.Process.Pid
-	cleaning := p.cleaning[r.pid] == r.began
-	return p.sparing && (otherSession || underNohup(r) && !cleaning)
+	return p.sparing && r.isOrphan() && p.isDaemon(r) && !isHelper(r)
 }
 
-// underNohup reports whether the job has made r ignore SIGHUP. A process that also ignores
-// SIGTERM is more likely a step that must not be interrupted.
-func underNohup(r descendant) bool {
-	return r.ignored.has(syscall.SIGHUP) && !r.ignored.has(syscall.SIGTERM) && !signal.Ignored(syscall.SIGHUP)
+// isDaemon reports whether the cancellation does not apply to the orphan r.
+func (p *process) isDaemon(r descendant) bool {
+	switch {
+	case p.inOtherSession(r):
+		return p.inDaemonSession(r)
+	case p.reached[r.id()], p.stepChildren[r.id()], r.startedAfter(p.exitedAt):
+		return false
+	}
+	inStepGroup := !p.inCommandGroup(r) && p.cancellation.groups[r.group]
+	return r.startedAfter(p.daemonsFrom) && !inStepGroup || p.underNohup(r) && !p.gotSignal(r)
 }
 
-// isDetached reports whether r is a spared daemon whose parent has exited.
-func (p *process) isDetached(r descendant) bool {
-	return r.parent == os.Getpid() && p.isSpared(r) && !isHelper(r)
+func (p *process) inOtherSession(r descendant) bool {
+	return r.session != p.session && r.session != p.cmd.Process.Pid
 }
 
-// leftovers returns the processes for which the lock is kept after the command has exited.
-func (p *process) leftovers() []descendant { return p.tree.members(nil, p.isDetached) }
+// inDaemonSession reports whether r is in another session that the signal has not affected. sudo and
+// runuser also run a step in another session, but they relay the signal to its leader.
+func (p *process) inDaemonSession(r descendant) bool {
+	return p.inOtherSession(r) && !p.cancellation.lostLeader(r.session)
+}
+
+// underNohup reports whether r ignores SIGHUP, and has not inherited that from the command. A process
+// that also ignores SIGTERM is more likely a step that must not be interrupted.
+func (p *process) underNohup(r descendant) bool {
+	inherited := p.ignoredAtExit.has(syscall.SIGHUP) || signal.Ignored(syscall.SIGHUP)
+	return r.ignored.has(syscall.SIGHUP) && !r.ignored.has(syscall.SIGTERM) && !inherited
+}
+
+// gotSignal reports whether r is older than the cancellation, and does not ignore all of its signals.
+func (p *process) gotSignal(r descendant) bool {
+	return !r.startedAfter(p.cancellation.earliest) && p.cancellation.signals&^r.ignored != 0
+}
+
+// leftovers returns the processes for which the lock is kept after the command has exited. It records
+// their children, which remain leftovers as orphans.
+func (p *process) leftovers() []descendant {
+	members := p.tree.members(nil, p.isSpared)
+	for _, r := range members {
+		if !r.isOrphan() && !r.startedAfter(p.exitedAt) { // isDaemon needs no record of later ones.
+			p.stepChildren[r.id()] = true
+		}
+	}
+	return members
+}
 
 // onlyDaemonsRemain reports whether descendants remain, and none of them is a leftover.
 func (p *process) onlyDaemonsRemain() bool {
@@ -43,13 +80,13 @@ func (p *process) onlyDaemonsRemain() bool {
 			return false
 		}
 	}
-	return slices.ContainsFunc(p.tree.members(nil, nil), p.isDetached)
+	return slices.ContainsFunc(p.tree.members(nil, nil), p.isSpared)
 }
 
 // killLeftovers kills the job, but not its spared daemons.
 func (p *process) killLeftovers() {
 	if p.sparing {
-		p.killMembers(p.isDetached)
+		p.killMembers(p.isSpared)
 	} else {
 		p.kill()
 	}

@@ -39,6 +39,8 @@ type event struct {
 	Signal syscall.Signal
 	// Delivered is set if the holder's whole process group has received Signal.
 	Delivered bool
+	// Noticed is the moment at which the holder learned of Signal.
+	Noticed moment
 	// HungUp is set if the holder has lost its terminal.
 	HungUp bool
 }

@@ -32,10 +32,22 @@ type process struct {
 	result      syscall.WaitStatus // set before exited is closed
 	adoptErr    error              // why this process cannot adopt orphans, or nil
 
-	// terminated has the groups, other than the command's, that have got SIGTERM.
-	terminated map[int]bool
-	// cleaning has the start times, by PID, of the processes that may be handling a terminating signal.
-	cleaning map[int]string
+	// exitedAt is the moment of the command's exit, and ignoredAtExit has the signals that it
+	// ignored then. Both are set before exited is closed.
+	exitedAt      moment
+	ignoredAtExit signalSet
+
+	cancellation cancellation
+	// terminated has the times at which groups, other than the command's, have got SIGTERM.
+	terminated map[int]time.Time
+	// interrupted has the terminated groups that have also got SIGINT.
+	interrupted map[int]bool
+	// reached has the processes that were signaled singly and did not ignore the signal.
+	reached map[processID]bool
+	// stepChildren has the processes that were seen as children of leftovers.
+	stepChildren map[processID]bool
+	// daemonsFrom is the moment after which a process that the command has started is a daemon.
+	daemonsFrom moment
 	// sparing is set while the command's daemons are no part of the job.
 	sparing bool
 }
@@ -43,7 +55,7 @@ type process struct {
 // start starts a command, which must have a SysProcAttr.
 func start(cmd *exec.Cmd) (*process, error) {
 	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
-		terminated: map[int]bool{}, cleaning: map[int]string{}}
+		terminated: map[int]time.Time{}, interrupted: map[int]bool{}, reached: map[processID]bool{}, stepChildren: map[processID]bool{}}
 	p.session, _ = unix.Getsid(0) // cannot fail for the calling process
 	p.adoptErr = adoptOrphans()
 	started := make(chan error)
@@ -65,6 +77,8 @@ func start(cmd *exec.Cmd) (*process, error) {
 // reap collects exited children until there is none.
 func (p *process) reap() {
 	for {
+		awaitChild()
+		command, _ := lookUp(p.cmd.Process.Pid) // Wait4 removes the entry.
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, 0, nil)
 		if err == syscall.ECHILD {
@@ -72,6 +86,8 @@ func (p *process) reap() {
 		}
 		if pid == p.cmd.Process.Pid && !p.hasExited() {
 			p.result = status
+			p.exitedAt = currentMoment()
+			p.ignoredAtExit = command.ignored
 			close(p.exited)
 		}
 	}

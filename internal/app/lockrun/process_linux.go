@@ -50,9 +50,33 @@ func (r descendant) signal(s syscall.Signal) error {
 	return syscall.Kill(r.pid, s)
 }
 
+// currentMoment returns the present moment, or the zero moment if the kernel does not show it.
+func currentMoment() moment {
+	var now unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil {
+		return moment{}
+	}
+	// Both files end with the last PID. Some kernels lack the first, and some containers emulate the second.
+	for _, path := range []string{"/proc/sys/kernel/ns_last_pid", "/proc/loadavg"} {
+		line, _ := os.ReadFile(path) // empty on error
+		last := bytes.TrimSpace(line[bytes.LastIndexByte(line, ' ')+1:])
+		if pid, err := strconv.Atoi(string(last)); err == nil && pid > 0 {
+			return moment{Ticks: now.Nano() / int64(tick), LastPID: pid}
+		}
+	}
+	return moment{}
+}
+
+// awaitChild waits until a child has exited or none is left, and leaves the child in the process table.
+func awaitChild() {
+	var info unix.Siginfo
+	for unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
+	}
+}
+
 // tree is the set of this process's descendants, except those that it inherited through exec.
 type tree struct {
-	inherited map[int]string // start times by PID
+	inherited map[processID]bool
 }
 
 // adoptOrphans makes this process the parent of its descendants' orphans, which keeps them in the tree.
@@ -60,11 +84,11 @@ func adoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0,
 
 // newTree returns an empty tree. The current descendants count as inherited.
 func newTree() tree {
-	t := tree{inherited: map[int]string{}}
+	t := tree{inherited: map[processID]bool{}}
 	_, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
 	if err != syscall.ECHILD { // Without children, there is no need to read the process table.
 		for _, r := range t.members(nil, nil) {
-			t.inherited[r.pid] = r.began
+			t.inherited[r.id()] = true
 		}
 	}
 	return t
@@ -76,7 +100,7 @@ func (t tree) members(known map[int]bool, omit func(descendant) bool) (found []d
 	table, parents := children(), slices.AppendSeq([]int{os.Getpid()}, maps.Keys(known))
 	for i := 0; i < len(parents); i++ {
 		for _, r := range table[parents[i]] {
-			if t.inherited[r.pid] != r.began && !known[r.pid] && (omit == nil || !omit(r)) {
+			if !t.inherited[r.id()] && !known[r.pid] && (omit == nil || !omit(r)) {
 				found, parents = append(found, r), append(parents, r.pid)
 			}
 		}
@@ -141,9 +165,10 @@ func lookUp(pid int) (descendant, bool) {
 	parent, parentErr := strconv.Atoi(fields[statParent])
 	group, groupErr := strconv.Atoi(fields[statGroup])
 	session, sessionErr := strconv.Atoi(fields[statSession])
+	began, beganErr := strconv.ParseInt(fields[statBegan], 10, 64)
 	ignored, _ := strconv.ParseUint(fields[statIgnored], 10, 64) // empty if malformed
 	caught, _ := strconv.ParseUint(fields[statCaught], 10, 64)
-	r := descendant{pid: pid, parent: parent, group: group, session: session, name: name, began: fields[statBegan],
+	r := descendant{pid: pid, parent: parent, group: group, session: session, name: name, began: began,
 		ignored: signalSet(ignored), caught: signalSet(caught)}
-	return r, errors.Join(parentErr, groupErr, sessionErr) == nil
+	return r, errors.Join(parentErr, groupErr, sessionErr, beganErr) == nil
 }

@@ -17,12 +17,15 @@ func (descendant) signal(syscall.Signal) error { return nil }
 // the command is stopped, and otherwise its process group.
 type tree struct{}
 
-func adoptOrphans() error         { return nil }
-func newTree() tree               { return tree{} }
-func hasTable() bool              { return false }
-func inTable(int) bool            { return false }
-func isHelper(descendant) bool    { return false }
-func executable() (string, error) { return os.Executable() }
-func setName(string)              {}
+func adoptOrphans() error           { return nil }
+func newTree() tree                 { return tree{} }
+func hasTable() bool                { return false }
+func inTable(int) bool              { return false }
+func isHelper(descendant) bool      { return false }
+func executable() (string, error)   { return os.Executable() }
+func currentMoment() moment         { return moment{} }
+func awaitChild()                   {}
+func lookUp(int) (descendant, bool) { return descendant{}, false }
+func setName(string)                {}
 
 func (tree) members(map[int]bool, func(descendant) bool) []descendant { return nil }

@@ -95,14 +95,12 @@ func TestDaemonSurvives(t *testing.T) {
 		signal       syscall.Signal
 		want         string
 	}{
-		"SIGINT":         {"setsid", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
-		"SIGINT, nohup":  {"nohup", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
-		"SIGHUP":         {"setsid", `trap "exit 0" HUP; step once &`, syscall.SIGHUP, "hangup released 0"},
-		"SIGTERM":        {"setsid", `trap "exit 0" TERM; timeout 100 step &`, syscall.SIGTERM, "terminated released 0"},
-		"step in nohup":  {"setsid", `trap "exit 0" TERM; nohup step once &`, syscall.SIGTERM, "terminated released 0"},
-		"SIGPIPE":        {"setsid", `trap 'kill -PIPE $$' WINCH; step once &`, syscall.SIGWINCH, "terminated released 141"},
-		"SIGPIPE, nohup": {"nohup", `trap 'kill -PIPE $$' WINCH; step once &`, syscall.SIGWINCH, "terminated released 141"},
-		"kill 0":         {"setsid", `trap 'trap "" TERM; kill 0; wait $!; exit 0' WINCH; step once &`, syscall.SIGWINCH, "terminated released 0"},
+		"SIGINT":        {"setsid", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
+		"SIGINT, nohup": {"nohup", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
+		"SIGHUP":        {"setsid", `trap "exit 0" HUP; step once &`, syscall.SIGHUP, "hangup released 0"},
+		"SIGTERM":       {"setsid", `trap "exit 0" TERM; timeout 100 step &`, syscall.SIGTERM, "terminated released 0"},
+		"step in nohup": {"setsid", `trap "exit 0" TERM; nohup step once &`, syscall.SIGTERM, "terminated released 0"},
+		"kill 0":        {"setsid", `trap 'trap "" TERM; kill 0; wait $!; exit 0' WINCH; step once &`, syscall.SIGWINCH, "terminated released 0"},
 	} {
 		eachMode(t, name, func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, `trap : TERM; mkfifo ready fifo; hold sh job; echo $?`)
@@ -122,6 +120,8 @@ func TestDaemonSurvives(t *testing.T) {
 func TestStepOfSuccessfulScriptEnds(t *testing.T) {
 	for name, job := range map[string]string{
 		"holder under nohup":      `nohup hold sh -c 'trap "exit 0" INT; step once & wait'`,
+		"command under nohup":     `hold nohup sh -c 'trap "exit 0" INT; step once & wait'`,
+		"command ignores SIGHUP":  `hold sh -c 'trap "" HUP; trap "exit 0" INT; step once & wait'`,
 		"command leads a session": `hold setsid sh -c 'trap "exit 0" INT; step once & wait'`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,8 +133,8 @@ func TestStepOfSuccessfulScriptEnds(t *testing.T) {
 	}
 }
 
-// awaitNotice starts the script, sends SIGTERM, and waits until the holder names the leftover.
-func (s *script) awaitNotice(leftover string) {
+// awaitNotice starts the script, sends SIGTERM, and waits until the holder names the leftover. It returns that message.
+func (s *script) awaitNotice(leftover string) string {
 	s.Helper()
 	out, in := s.pipe()
 	s.cmd.Stderr = in
@@ -144,6 +144,7 @@ func (s *script) awaitNotice(leftover string) {
 	if !strings.Contains(notice, ": "+leftover+" (") {
 		s.Fatalf("the notice %q does not name %s; error %v", notice, leftover, err)
 	}
+	return notice
 }
 
 func TestCtrlCKillsLeftovers(t *testing.T) {
@@ -184,4 +185,62 @@ func TestLossDuringShutdown(t *testing.T) {
 		s.feed("")
 		s.ends("released 74")
 	})
+}
+
+// The inner shell waits for its step before it acts on SIGTERM.
+func TestLossReachesNestedJob(t *testing.T) {
+	eachMode(t, "other group", func(t *testing.T, terminal bool) {
+		s := newScript(t, terminal, `hold hold sh -c 'trap "exit 1" TERM; setsid step once; :'; echo $?`).start()
+		syscall.Kill(s.holder, syscall.SIGALRM)
+		s.ends("terminated released released 74")
+	})
+}
+
+func TestSecondSIGTERMReachesAllLeftovers(t *testing.T) {
+	eachMode(t, "parent survives", func(t *testing.T, terminal bool) {
+		s := newScript(t, terminal, `hold sh -c 'sh job; :'; echo $?`)
+		s.write("job", `trap "exit 1" TERM; setsid step once; :`)
+		s.awaitNotice("sh")
+		syscall.Kill(s.holder, syscall.SIGTERM)
+		s.ends("terminated released 143")
+	})
+}
+
+// No signal was meant for these services, which stay in the command's group.
+func TestUncancelledServiceSurvives(t *testing.T) {
+	for name, x := range map[string]struct {
+		job    string
+		signal syscall.Signal
+		status string
+	}{
+		"started by the trap": {`trap 'cat fifo & exit 0' TERM`, syscall.SIGTERM, "0"},
+		"closed output":       {`cat fifo & trap 'kill -PIPE $$' WINCH`, syscall.SIGWINCH, "141"},
+	} {
+		eachMode(t, name, func(t *testing.T, terminal bool) {
+			s := newScript(t, terminal, `trap "" HUP; mkfifo fifo; hold sh job; echo $?`)
+			s.write("job", x.job+`; echo $HOLDER; while :; do :; done`)
+			syscall.Kill(s.start().holder, x.signal)
+			s.prints("released")
+			s.prints(x.status)
+			s.feed("alive")
+			s.ends("alive")
+		})
+	}
+}
+
+// The name of a process can contain any byte.
+func TestNoticeEscapesNames(t *testing.T) {
+	for status, advice := range map[string]string{"0": "start it with setsid", "3": "press Ctrl-C"} {
+		t.Run("status "+status, func(t *testing.T) {
+			t.Parallel()
+			s := newScript(t, false, `mkfifo fifo; hold sh job `+status)
+			s.write("job", `trap "exit $1" TERM
+				(trap "" TERM; printf 'a\033[2J\n)\377' >/proc/self/comm; echo $HOLDER; read line <fifo) & wait`)
+			if notice := s.awaitNotice(`a\x1b[2J\n)\xff`); !strings.Contains(notice, advice) {
+				t.Errorf("the notice %q lacks %q", notice, advice)
+			}
+			s.feed("")
+			s.ends("released")
+		})
+	}
 }

@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// outerLoss tells a nested guardian that an outer lock was lost. That guardian then terminates its job's other
+// groups itself, so that none gets SIGTERM twice. A Go program that does not expect this signal ignores it.
+const outerLoss = syscall.SIGALRM
+
 var (
 	// ending are the signals that terminate a process by default. They also end the wait for a
 	// lock.

@@ -19,9 +19,11 @@ const (
 // job is the supervisor's view of a process.
 type job interface {
 	signal(syscall.Signal)
+	cancel(event)
 	forward(s syscall.Signal, delivered bool)
 	terminateAll(forwarded bool)
-	terminateOrphans()
+	terminateOtherGroups()
+	terminateOrphans(waited time.Duration)
 	terminateBackground()
 	spareDaemons()
 	killLeftovers()
@@ -48,6 +50,10 @@ type supervisor struct {
 	killAt      *time.Timer
 	// hangupWithheld is set if the last terminating signal was a SIGHUP that only the command has got.
 	hangupWithheld bool
+	// groupCancelled is set once the command's group has got a terminating signal.
+	groupCancelled bool
+	// outerLost is set once an outer guardian has reported a loss.
+	outerLost bool
 	// aborted is set once SIGINT has killed the leftovers.
 	aborted bool
 	wait    leftoverWait
@@ -115,7 +121,7 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 				return true
 			}
 		case <-w.wait.hangupAt:
-			w.cancel(syscall.SIGTERM, false)
+			w.cancel(event{Signal: syscall.SIGTERM})
 		case <-w.wait.noticeAt:
 			w.nameLeftovers()
 		}
@@ -190,27 +196,42 @@ func (w *supervisor) lose(why string) {
 func (w *supervisor) pass(e event) {
 	s := e.Signal
 	mayReload := s == syscall.SIGHUP && !e.Delivered && !e.HungUp && !w.wait.active()
+	escalates := w.wait.active() && time.Since(w.cancelledAt) > repeatWindow
 	switch {
+	case s == outerLoss: // The holder forwards the SIGTERM for the command's group.
+		if !w.outerLost {
+			w.outerLost = true
+			w.p.terminateAll(true)
+		}
 	case s == syscall.SIGCONT:
 		w.resume()
 	case s == syscall.SIGTERM && w.stopping(): // It has got one. In an outage, an outer holder sends another.
 	case s != syscall.SIGHUP && w.gotWithin(s, repeatWindow): // Each SIGHUP may ask for a reload.
-	case s == syscall.SIGINT && w.wait.active() && time.Since(w.cancelledAt) > repeatWindow:
+	case s == syscall.SIGINT && escalates:
 		w.abort()
+	case s == syscall.SIGTERM && escalates && !w.outerLost:
+		w.p.terminateOtherGroups()
+		w.cancel(e)
 	case mayReload && w.spec.Terminal:
 		w.p.signal(s)
 		w.cancelled, w.cancelledAt = s, time.Now()
 		w.hangupWithheld = true
 	case slices.Contains(ending, os.Signal(s)):
-		w.cancel(s, e.Delivered)
+		w.cancel(e)
 	default:
 		w.p.signal(s)
 	}
 }
 
 // cancel forwards a terminating signal to the command's group.
-func (w *supervisor) cancel(s syscall.Signal, delivered bool) {
-	w.p.forward(s, delivered)
+func (w *supervisor) cancel(e event) {
+	s := e.Signal
+	if w.wait.active() && w.groupCancelled { // A signal during the wait turns no daemon into a step.
+		w.p.forward(s, e.Delivered)
+	} else {
+		w.p.cancel(e)
+	}
+	w.groupCancelled = true
 	w.cancelled, w.cancelledAt = s, time.Now()
 	w.hangupWithheld = false
 	switch {

@@ -36,7 +36,9 @@ func (r *recorder) end() <-chan struct{}             { return r.ended }
 func (r *recorder) signaled() bool                   { return r.code > 128 }
 func (r *recorder) status() int                      { return r.code }
 func (r *recorder) leftovers() []descendant          { r.note("notice"); return nil }
-func (r *recorder) terminateOrphans()                {}
+func (r *recorder) terminateOrphans(time.Duration)   {}
+func (r *recorder) terminateOtherGroups()            { r.note("other-groups") }
+func (r *recorder) cancel(e event)                   { r.note(e.Signal.String()) }
 func (r *recorder) spareDaemons()                    { r.sparing = true }
 func (r *recorder) onlyDaemonsRemain() bool          { return r.sparing && r.stepsEnded.Load() }
 func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }
@@ -59,7 +61,7 @@ func (r *recorder) send(message any) {
 
 // play makes the steps of a script happen. Each has the form WHAT@SECONDS.
 func (r *recorder) play(script string, ttl time.Duration) {
-	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT}
+	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT, "outer": outerLoss}
 	for step := range strings.FieldsSeq(script) {
 		what, at, _ := strings.Cut(step, "@")
 		after, _ := time.ParseDuration(at + "s")
@@ -115,7 +117,7 @@ func TestSupervisor(t *testing.T) {
 		"suspend":                  {Term, "suspend@2", "kill@2 lost@2"},
 		"suspend during the grace": {Term, "lose@1 suspend@2", "terminated@1 kill@2 lost@2"},
 		"normal exit":              {Term, "usr1@1 cont@1 exit@2", "command:user defined signal 1@1 command:continued@1 done@2"},
-		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 notice@3 done@6.9"},
+		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 notice@2.5 notice@3 done@6.9"},
 		"long cleanup":             {Term, "term@1 crash@2 renew@20 end@40", "terminated@1 notice@3 done@40"},
 		"interrupted":              {Term, "int@1 crash@2 end@2.9", "interrupt@1 background@2 done@2.9"},
 		"command alone killed":     {Term, "crash@2 end@2.9", "terminated@2 done@2.9"},
@@ -127,32 +129,55 @@ func TestSupervisor(t *testing.T) {
 		"hangup obeyed":            {Term, "hup@1 fail@2 end@6.9", "hangup@1 notice@3 done@6.9"},
 		"hangup ignored":           {Term, "hup@1 fail@2 end@7.1", "hangup@1 notice@3 terminated@7 done@7.1"},
 		"hangup during the wait":   {Term, "term@1 fail@2 hup@4 end@10", "terminated@1 notice@3 hangup@4 terminated@9 done@10"},
-		"SIGTERM after a hangup":   {Term, "hup@1 fail@2 term@4 end@10", "hangup@1 notice@3 terminated@4 done@10"},
+		"SIGTERM after a hangup":   {Term, "hup@1 fail@2 term@4 end@10", "hangup@1 notice@3 other-groups@4 terminated@4 done@10"},
 		"reload":                   {Term, "hup@1 steps-end@2 exit@20", "hangup@1 done@20"},
 		"daemon detaches in time":  {Term, "int@1 exit@2 steps-end@2.49", "interrupt@1 done@2.5"},
-		"daemon detaches too late": {Term, "int@1 exit@2 end@2.51", "interrupt@1 background@2.5 done@2.51"},
+		"daemon detaches too late": {Term, "int@1 exit@2 end@2.51", "interrupt@1 notice@2.5 background@2.5 done@2.51"},
 		"failure spares no daemon": {Term, "steps-end@0 term@1 fail@2 end@2.5", "terminated@1 done@2.5"},
-		"closed output":            {Term, "steps-end@0 pipe@2", "done@2"},
+		"closed output":            {Term, "pipe@2", "done@2"},
 		"cancelled, closed output": {Term, "steps-end@0 term@1 pipe@2 end@2.5", "terminated@1 done@2.5"},
 		"loss spares no daemon":    {Term, "term@1 exit@2 lose@2.25 steps-end@3", "terminated@1 other-groups@2.25 kill@7.25 lost@7.25"},
 		"Ctrl-C in a shutdown":     {Term, "int@1 int@9 end@10", "interrupt@1 interrupt@9 done@10"},
 		"copy of Ctrl-C":           {Term, "int@1 fail@1.125 int@1.2 end@2", "interrupt@1 background@1.125 done@2"},
 		"late copy of SIGINT":      {Term, "crash@1 int@1.125 end@1.5", "terminated@1 interrupt@1.125 done@1.5"},
 		"second Ctrl-C":            {Term, "int@1 fail@1.125 int@1.25", "interrupt@1 background@1.125 notice@1.25 kill-leftovers@1.25 done@1.25"},
+		"second SIGTERM":           {Term, "term@1 fail@1.125 term@1.2 term@1.25 end@2", "terminated@1 other-groups@1.25 terminated@1.25 done@2"},
+		"outer loss":               {Term, "steps-end@0 outer@1 outer@1.5 term@1.5 exit@2 term@2.5 end@2.75", "other-groups@1 terminated@1.5 notice@2 terminated@2.5 done@2.75"},
 		"holder dies":              {Term, "holder-dies@2", "kill@2 done@2"},
 		"holder dies, continue":    {Continue, "holder-dies@2", "done@2"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			w, r := supervised(t, x.onLost)
-			var playing sync.WaitGroup
-			defer playing.Wait()
-			playing.Go(func() { r.play(x.script, w.spec.TTL) })
-			w.watch(r.events, nil)
-			r.note(map[bool]string{true: "done", false: "lost"}[w.lost == ""])
-			if got := strings.Join(slices.Compact(r.actions), " "); got != x.want {
-				t.Errorf("%s: %s; want %s", name, got, x.want)
-			}
-		})
+		if got := supervise(t, x.onLost, false, x.script); got != x.want {
+			t.Errorf("%s: %s; want %s", name, got, x.want)
+		}
+	}
+}
+
+// supervise plays a script in virtual time, and returns the supervisor's actions.
+func supervise(t *testing.T, onLost OnLost, terminal bool, script string) (actions string) {
+	synctest.Test(t, func(t *testing.T) {
+		w, r := supervised(t, onLost)
+		w.spec.Terminal = terminal
+		var playing sync.WaitGroup
+		defer playing.Wait()
+		playing.Go(func() { r.play(script, w.spec.TTL) })
+		w.watch(r.events, nil)
+		r.note(map[bool]string{true: "done", false: "lost"}[w.lost == ""])
+		actions = strings.Join(slices.Compact(r.actions), " ")
+	})
+	return actions
+}
+
+// Only a reload that a successful command has survived cancels nothing.
+func TestSupervisorReload(t *testing.T) {
+	for script, want := range map[string]string{
+		"hup@1 exit@2":                 "command:hangup@1 done@2",
+		"hup@1.125 exit@2 end@2.75":    "command:hangup@1.125 notice@2.5 hangup@2.5 done@2.75",
+		"hup@1 fail@2 end@2.25":        "command:hangup@1 hangup@2 done@2.25",
+		"term@0 hup@1 exit@2 end@2.25": "terminated@0 command:hangup@1 done@2.25",
+	} {
+		if got := supervise(t, Term, true, script); got != want {
+			t.Errorf("%s: %s; want %s", script, got, want)
+		}
 	}
 }
 

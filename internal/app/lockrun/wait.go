@@ -10,6 +10,8 @@ import (
 const (
 	// detachDelay is the time that a daemon has to leave the session, if the command has started it just before its exit.
 	detachDelay = 500 * time.Millisecond
+	// survivalTime is how long a successful command must outlive a signal to count as having continued its work.
+	survivalTime = time.Second
 	// noticeDelay is how long leftovers may outlive the command before the user is told.
 	noticeDelay = time.Second
 	// hangupDelay is how long leftovers may outlive SIGHUP and the command before they get SIGTERM.
@@ -34,21 +36,29 @@ type leftoverWait struct {
 
 func (l *leftoverWait) active() bool { return !l.signalsFrom.IsZero() }
 
+// exitedNormally reports whether nothing has cancelled the job. A closed output cancels nothing. Nor
+// does a SIGHUP that only the command has got, if the command has continued and succeeded.
+func (w *supervisor) exitedNormally() bool {
+	if w.cancelled == 0 {
+		return !w.p.signaled() || w.p.status() == 128+int(syscall.SIGPIPE)
+	}
+	return !w.groupCancelled && w.p.status() == 0 && time.Since(w.cancelledAt) >= survivalTime
+}
+
 // commandExited starts the wait for leftovers, and reports whether the job has ended. The processes that
-// a command leaves behind are no part of the job if no signal was involved.
+// a command leaves behind are no part of the job after a normal exit.
 //
-// A signal that the command has survived cannot be told from one that began a long shutdown. So the exit
-// status decides whether the daemons are spared, and the time since the signal does not.
+// A signal that the command's group has survived cannot be told from one that began a long shutdown. So the exit
+// status decides whether the daemons are spared.
 func (w *supervisor) commandExited() (done bool) {
 	if w.stopping() {
 		return false
 	}
-	if w.cancelled == 0 && !w.p.signaled() {
+	if w.exitedNormally() && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
-	outputClosed := w.cancelled == 0 && w.p.status() == 128+int(syscall.SIGPIPE)
-	if w.p.status() == 0 || outputClosed {
+	if w.p.status() == 0 && !w.outerLost {
 		w.p.spareDaemons()
 		w.wait.signalsFrom = time.Now().Add(detachDelay)
 	}
@@ -65,9 +75,10 @@ func (w *supervisor) pollLeftovers() (done bool) {
 	if elapsed >= 0 {
 		if !w.wait.groupSignaled {
 			w.wait.groupSignaled = true
+			w.explainSteps()
 			w.endCommandGroup()
 		}
-		w.p.terminateOrphans()
+		w.p.terminateOrphans(elapsed)
 	}
 	w.wait.pollAt = time.After(min(max(elapsed/10, pollInterval), pollIntervalMax))
 	return false
@@ -77,14 +88,24 @@ func (w *supervisor) pollLeftovers() (done bool) {
 func (w *supervisor) endCommandGroup() {
 	switch w.cancelled {
 	case 0: // The command alone was killed.
-		w.cancel(syscall.SIGTERM, false)
+		w.cancel(event{Signal: syscall.SIGTERM})
 	case syscall.SIGINT, syscall.SIGQUIT:
 		w.p.terminateBackground()
 	case syscall.SIGHUP:
 		if w.hangupWithheld {
-			w.cancel(syscall.SIGHUP, false)
+			w.cancel(event{Signal: syscall.SIGHUP})
 		}
 		w.wait.hangupAt = time.After(hangupDelay)
+	}
+}
+
+// explainSteps names the processes that a successful command loses.
+func (w *supervisor) explainSteps() {
+	if w.p.status() != 0 {
+		return
+	}
+	if steps := w.p.leftovers(); len(steps) > 0 {
+		w.logf("the command exited with 0 after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", listed(steps))
 	}
 }
 

@@ -1,0 +1,57 @@
+package lockrun
+
+import "time"
+
+// deliveryLag is how long the holder may take to notice a signal that the job has received at the same time.
+// If it takes longer, a new daemon counts as a step, which keeps holders apart.
+const deliveryLag = 60 * time.Millisecond
+
+// cancellation describes the job at the last terminating signal that the command's group got before the wait for leftovers.
+type cancellation struct {
+	// The signal arrived between earliest and latest. They are equal if the guardian has sent it.
+	earliest, latest moment
+	// signals has that signal and the earlier ones.
+	signals signalSet
+	// groups has the process groups that existed.
+	groups map[int]bool
+	// leaders has the session leaders that had a parent in the job, by PID.
+	leaders map[int]processID
+}
+
+// begin records the signal of e, which the job has received or is about to.
+func (c *cancellation) begin(e event) {
+	c.signals.add(e.Signal)
+	if e.Delivered {
+		c.latest = e.Noticed
+		c.earliest = e.Noticed.minus(deliveryLag)
+	} else {
+		c.latest = currentMoment()
+		c.earliest = c.latest
+	}
+}
+
+// observe records the groups and sessions of the members that are older than the signal.
+func (c *cancellation) observe(members []descendant) {
+	if c.groups == nil {
+		c.groups, c.leaders = map[int]bool{}, map[int]processID{}
+	}
+	for _, r := range members {
+		if r.startedAfter(c.earliest) {
+			continue
+		}
+		c.groups[r.group] = true
+		if r.pid == r.session && !r.isOrphan() {
+			c.leaders[r.pid] = r.id()
+		}
+	}
+}
+
+// lostLeader reports whether the leader of a session has ended since the signal.
+func (c *cancellation) lostLeader(session int) bool {
+	leader, had := c.leaders[session]
+	if !had {
+		return false
+	}
+	now, _ := lookUp(session)
+	return now.id() != leader
+}

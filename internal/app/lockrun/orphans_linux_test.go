@@ -1,0 +1,175 @@
+package lockrun
+
+import (
+	"bufio"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// preamble defines the script $idle, which prints its PID and waits. It also defines the
+// function spin, which waits for a trap without starting a process.
+const preamble = `export idle='echo $$; exec sleep 100'; spin() { while :; do :; done; }; `
+
+// nextProcess reads a PID.
+func nextProcess(t *testing.T, out *bufio.Reader) descendant {
+	t.Helper()
+	var pid int
+	if _, err := fmt.Fscanln(out, &pid); err != nil {
+		t.Fatal(err)
+	}
+	r, found := lookUp(pid)
+	if !found {
+		t.Fatalf("process %d has ended", pid)
+	}
+	return r
+}
+
+func awaitEnd(t *testing.T, pid int) {
+	t.Helper()
+	(&script{T: t}).await(fmt.Sprint("the end of process ", pid), func() bool { return state(pid) == "" })
+}
+
+// cancelled runs a script until it prints a PID, sends SIGTERM, and waits for its exit. It returns the process with that PID.
+func cancelled(t *testing.T, text string) (*process, *bufio.Reader, descendant) {
+	t.Helper()
+	p, out := shell(t, false, preamble+text)
+	r := nextProcess(t, out)
+	p.cancel(event{Signal: syscall.SIGTERM})
+	<-p.exited
+	return p, out, r
+}
+
+func isLeftover(p *process, r descendant) bool {
+	return slices.ContainsFunc(p.leftovers(), func(l descendant) bool { return l.pid == r.pid })
+}
+
+// A step that is forked after the reading of the process table gets the signal, and a cleanup does not.
+func TestSignalReachesLateFork(t *testing.T) {
+	for name, ending := range map[string]string{"parent waits": "wait; exit", "parent exits": "exit"} {
+		t.Run(name, func(t *testing.T) {
+			p, out := shell(t, false, preamble+`trap 'sh -c "$idle" &' USR1; trap 'sh -c "$idle" & `+ending+`' TERM; echo $$; spin`)
+			command := nextProcess(t, out)
+			stale := p.recipients(nil)
+			command.signal(syscall.SIGUSR1)
+			step := nextProcess(t, out)
+			var cleanup descendant
+			// A last entry delays the second reading until the cleanup runs.
+			p.sendSingly(syscall.SIGTERM, append(stale, descendant{pid: -1}), func(r descendant) bool {
+				if r.pid == -1 {
+					cleanup = nextProcess(t, out)
+				}
+				return r.pid != -1
+			})
+			awaitEnd(t, step.pid)
+			if p.reached[cleanup.id()] {
+				t.Error("the cleanup got the signal")
+			}
+		})
+	}
+}
+
+func TestOrphanDelays(t *testing.T) {
+	for name, x := range map[string]struct {
+		script string
+		second bool // the orphan is the second process that prints its PID
+		want   time.Duration
+	}{
+		"step":                    {`timeout 100 sh -c "$idle" & wait`, false, 0},
+		"daemon":                  {`setsid sh -c "$idle" & wait`, false, 0},
+		"daemon beside a step":    {`trap "" TERM; sleep 100 & trap - TERM; setsid sh -c "$idle" & wait`, false, cleanupDelay},
+		"new group":               {`trap 'timeout 100 sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
+		"new process":             {`trap 'sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
+		"group lost its leader":   {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$idle" & spin`, false, shutdownDelay},
+		"session lost its leader": {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, shutdownDelay},
+		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
+			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, out, r := cancelled(t, x.script)
+			if x.second {
+				r = nextProcess(t, out)
+			}
+			p.terminateOrphans(x.want - 1)
+			if len(p.terminated) > 0 || p.reached[r.id()] {
+				t.Errorf("the orphan got SIGTERM before %v", x.want)
+			}
+			p.terminateOrphans(x.want)
+			awaitEnd(t, r.pid)
+		})
+	}
+}
+
+func TestDaemonGetsSIGINTAfterSIGTERM(t *testing.T) {
+	p, out := shell(t, false, preamble+`setsid sh -c "trap '' TERM; $idle" | cat`)
+	daemon := nextProcess(t, out)
+	p.cancel(event{Signal: syscall.SIGINT})
+	p.signal(syscall.SIGKILL) // Some shells wait for the pipeline.
+	<-p.exited
+	for range 2 {
+		p.terminateOrphans(cleanupDelay)
+	}
+	if len(p.interrupted) > 0 {
+		t.Error("the daemon got SIGINT at once")
+	}
+	p.terminated[daemon.group] = time.Now().Add(-shutdownDelay)
+	p.terminateOrphans(cleanupDelay)
+	awaitEnd(t, daemon.pid)
+}
+
+// The script relays the signal to the leader of the step's session, as runuser does.
+func TestStepInOtherSessionIsNotSpared(t *testing.T) {
+	p, _, step := cancelled(t, `trap 'kill $!; wait; exit 0' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`)
+	p.spareDaemons()
+	if !isLeftover(p, step) {
+		t.Error("the step is spared")
+	}
+}
+
+// The step ignores SIGHUP, and has no handler during its cleanup. Its child is newer than the signal.
+func TestCleanupIsNotSpared(t *testing.T) {
+	p, out := shell(t, true, preamble+`trap : TERM; trap 'exit 0' USR1
+		nohup sh -c 'clean() { trap - TERM; sh -c "$idle"; }; trap clean TERM; echo $$; while :; do :; done' & spin`)
+	step := nextProcess(t, out)
+	p.cancel(event{Signal: syscall.SIGTERM})
+	child := nextProcess(t, out)
+	p.cmd.Process.Signal(syscall.SIGUSR1)
+	<-p.exited
+	p.spareDaemons()
+	if !isLeftover(p, step) {
+		t.Error("the step is spared")
+	}
+	step.signal(syscall.SIGKILL)
+	awaitEnd(t, step.pid)
+	if !isLeftover(p, child) {
+		t.Error("the step's child is spared")
+	}
+}
+
+// The holder notices Ctrl-C only after the process has started.
+func TestProcessStartedAroundCtrlC(t *testing.T) {
+	for name, x := range map[string]struct {
+		olderStep    string
+		lag, runsFor time.Duration
+		spared       bool
+	}{
+		"command continues": {"", deliveryLag - tick, survivalTime, true},
+		"command exits":     {"", deliveryLag - tick, survivalTime - tick, false},
+		"older than Ctrl-C": {"", deliveryLag, survivalTime, false},
+		"one of two steps":  {"sleep 100 & sleep 0.03; ", deliveryLag - tick, survivalTime, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, out := shell(t, false, preamble+x.olderStep+`sh -c "$idle" &`)
+			r := nextProcess(t, out)
+			<-p.exited
+			p.cancel(event{Signal: syscall.SIGINT, Delivered: true, Noticed: moment{Ticks: r.began}.minus(-x.lag)})
+			p.exitedAt = p.cancellation.earliest.minus(-x.runsFor)
+			p.spareDaemons()
+			if isLeftover(p, r) == x.spared {
+				t.Errorf("spared %t, want %t", !x.spared, x.spared)
+			}
+		})
+	}
+}
