@@ -128,6 +128,7 @@ func TestFencedPessimisticTransactionBeforeFinalization(t *testing.T) {
 		}
 		s.start(0)
 		s.WaitReady(0)
+		time.Sleep(5 * time.Second) // The node has measured its pace by then.
 		c := s.dial(0)
 		c.want("v", "BEGIN PESSIMISTIC", "KSET k v IFHELD l "+plain(c.do("LOCK l me 60000")), "COMMIT", "GET k")
 	})
