@@ -42,7 +42,8 @@ type PessimisticLock struct {
 	Scans     []ScannedRange
 	TTLMilli  int64 // the locks expire after this time
 	WaitMilli int64
-	// GraceMilli is how much longer than usual a writer waits before it takes the locks away. Each request replaces it.
+	// GraceMilli is how much longer than usual a writer waits before it takes the locks away. Each request replaces it,
+	// and it lapses after half of TTLMilli.
 	GraceMilli int64 `codec:"-" since:"8"`
 }
 

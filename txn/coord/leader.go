@@ -101,6 +101,10 @@ func (l *leaderRun) run(ctx context.Context) (res op.Result, err error) {
 	l.applied = len(l.job.Watches) > 0
 	until := time.Now().Add(l.c.retryTime())
 	l.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
+		if w.Err == router.ErrWriterLeft {
+			err = w.Err
+			return router.Attempt{}
+		}
 		if w.Err != nil {
 			res, err = op.Result{Status: op.Again}, nil
 			return router.Attempt{}

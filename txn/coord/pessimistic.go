@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/chunk"
@@ -37,12 +36,14 @@ type lockSet struct {
 	locked      int
 	preempted   []op.Name // the names whose locks writers have taken away, as far as confirm has learned
 	stopRenewal func()    // nil unless the locks are renewed
-	// idleSince is when the client's last command has ended, or nil during a command.
-	idleSince atomic.Pointer[time.Time]
 
 	mu     sync.Mutex        // the renewal reads the fields below
 	names  []op.Name         // names whose locks were requested, even if the grant was lost
 	ranges []op.ScannedRange // the same for ranges
+	// stalled is how long the transaction has had locks while it waited for its client or for other locks. It lacks the
+	// time from idleSince, which is zero during a command.
+	stalled   time.Duration
+	idleSince time.Time
 }
 
 // Limits of pessimistic locking.
@@ -53,8 +54,8 @@ const (
 
 	lockTTL           = 4 * time.Second // how long the locks outlive their node
 	lockRenewInterval = lockTTL / 4
-	// hungAfter is the pause between two commands from which a transaction has no grace.
-	hungAfter = time.Second
+	// stalledMax is the lockSet.stalled from which a transaction has no grace.
+	stalledMax = time.Second
 )
 
 // full reports whether the transaction takes no further locks.
@@ -125,9 +126,10 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 	if l.stopRenewal == nil {
 		l.stopRenewal = l.t.c.every(lockRenewInterval, l.renew)
 	}
-	o.TTLMilli, o.GraceMilli = lockTTL.Milliseconds(), l.grace().Milliseconds()
+	o.TTLMilli = lockTTL.Milliseconds()
 	for {
 		ask := o
+		ask.GraceMilli = l.grace().Milliseconds()
 		out := l.t.c.do(ctx, &ask)
 		switch {
 		case errors.Is(out.Err, router.ErrParted):
@@ -142,6 +144,11 @@ func (l *lockSet) acquire(ctx context.Context, o op.PessimisticLock) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		if l.locked > 0 {
+			l.mu.Lock()
+			l.stalled += lockWait
+			l.mu.Unlock()
+		}
 	}
 }
 
@@ -154,24 +161,33 @@ func (l *lockSet) renew(ctx context.Context) {
 }
 
 // noteBusy and noteIdle mark the beginning and the end of a command.
-func (l *lockSet) noteBusy() {
-	if l != nil {
-		l.idleSince.Store(nil)
+func (l *lockSet) noteBusy() { l.setIdleSince(time.Time{}) }
+func (l *lockSet) noteIdle() { l.setIdleSince(time.Now()) }
+
+func (l *lockSet) setIdleSince(since time.Time) {
+	if l == nil || l.locked == 0 {
+		return
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stalled = l.totalStall()
+	l.idleSince = since
 }
 
-func (l *lockSet) noteIdle() {
-	if l != nil {
-		l.idleSince.Store(new(time.Now()))
+// totalStall requires l.mu.
+func (l *lockSet) totalStall() time.Duration {
+	if l.idleSince.IsZero() {
+		return l.stalled
 	}
+	return l.stalled + time.Since(l.idleSince)
 }
 
 // grace returns how much longer than usual writers wait for the locks: the time for a commit, and as much for the
-// commands before it. A transaction that waits for its client instead of the cluster has no grace.
+// commands before it. A transaction has no grace if something other than the cluster's pace holds it up.
 func (l *lockSet) grace() time.Duration {
-	since := l.idleSince.Load()
-	hung := since != nil && time.Since(*since) >= hungAfter
-	if hung || l.t.rules < op.V8 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.totalStall() >= stalledMax || l.t.rules < op.V8 {
 		return 0
 	}
 	return min(2*l.t.c.router.Pace().MajorityCommit(), pace.CommitMax)
@@ -227,6 +243,7 @@ func (l *lockSet) release() {
 // requests returns an action for each partition that has locks in the current layout. One locked name
 // or range addresses a partition.
 func (l *lockSet) requests(act op.PessimisticAction) []op.Op {
+	grace := l.grace()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.t.c
@@ -243,7 +260,7 @@ func (l *lockSet) requests(act op.PessimisticAction) []op.Op {
 	ops := make([]op.Op, 0, len(parts))
 	for _, o := range parts {
 		o.Txn, o.Act = l.t.start, act
-		o.TTLMilli, o.GraceMilli = lockTTL.Milliseconds(), l.grace().Milliseconds()
+		o.TTLMilli, o.GraceMilli = lockTTL.Milliseconds(), grace.Milliseconds()
 		ops = append(ops, &o)
 	}
 	return ops

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -101,18 +103,62 @@ func TestFencedCommitBesideTransactionsThatExtend(t *testing.T) {
 	})
 }
 
-// Between distant sites, a writer gives a transaction more time, but only while its client keeps it going.
-func TestWriterDoesNotWaitLongForAHungClientOfADistantSite(t *testing.T) {
+// betweenDistantSites runs a test with round trips of 200 ms.
+func betweenDistantSites(t *testing.T, test func(s *simulated, leader int)) {
 	longtest.SkipIfShort(t)
 	simulate(t, configWith(t), 3, func(s *simulated) {
 		s.Net.SetFaults(simnet.Faults{Latency: 100 * time.Millisecond})
 		time.Sleep(10 * time.Second)
-		leader := s.AwaitLeader(1)
-		s.dial(leader).do("BEGIN PESSIMISTIC TIMEOUT 60000", "GET k")
-		began := time.Now()
-		s.dial(leader).do("SET k v")
-		if took := time.Since(began); took < time.Second || took > 3*time.Second {
-			t.Errorf("the write took %v", took)
+		test(s, s.AwaitLeader(1))
+	})
+}
+
+// A writer gives a transaction more time only if it is the cluster that holds the transaction up.
+func TestStalledTransactionHasNoGrace(t *testing.T) {
+	for name, stall := range map[string]func(s *simulated, c *pipeClient){
+		"hung client": func(*simulated, *pipeClient) {},
+		"polling client": func(_ *simulated, c *pipeClient) {
+			for range 20 {
+				time.Sleep(500 * time.Millisecond)
+				c.do("GET k")
+			}
+		},
+		"behind a hung transaction": func(_ *simulated, c *pipeClient) { c.try("GET other") },
+		"failed node":               func(s *simulated, c *pipeClient) { s.Net.Down(clustertest.Address(c.node)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			betweenDistantSites(t, func(s *simulated, leader int) {
+				s.dial(leader).do("BEGIN PESSIMISTIC TIMEOUT 15000", "GET other")
+				c := s.dial((leader + 1) % 3)
+				c.do("BEGIN PESSIMISTIC TIMEOUT 60000", "GET k")
+				var stalling sync.WaitGroup
+				defer stalling.Wait()
+				stalling.Go(func() { stall(s, c) })
+				began := time.Now()
+				s.dial(leader).do("SET k v")
+				if took := time.Since(began); took < time.Second || took > 3*time.Second {
+					t.Errorf("the write took %v", took)
+				}
+			})
+		})
+	}
+}
+
+// A library that times out sends its write again, whereas a shell pipe closes its connection at once.
+func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
+	betweenDistantSites(t, func(s *simulated, leader int) {
+		c := s.dial(leader)
+		for _, write := range []string{"INCR k", "EVAL return(redis.call('INCR',KEYS[1])) 1 k"} {
+			for leaves, want := range map[time.Duration]int{0: 1, 3 * time.Second: 0, time.Hour: 1} {
+				c.do("SET k 0")
+				time.Sleep(time.Second)
+				lock := &op.PessimisticLock{Txn: clustertest.Now(s.t, s.Nodes[leader]), Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: 20_000, GraceMilli: 5000}
+				s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
+				var gone atomic.Bool
+				time.AfterFunc(leaves, func() { gone.Store(true) })
+				serveOnce(s, leader, &gone, write)
+				c.want(want, "GET k")
+			}
 		}
 	})
 }

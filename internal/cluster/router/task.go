@@ -41,6 +41,10 @@ type task struct {
 func (t *task) run() {
 	var backoff Backoff
 	t.r.Turns().Run(t.ctx, func(w Wait) Attempt {
+		if w.Err == ErrWriterLeft {
+			t.reset(t.remaining, w.Err)
+			return Attempt{}
+		}
 		if w.Waited {
 			t.cause, t.locked = cmp.Or(w.Err, t.cause), false
 			t.allowRetry()
@@ -417,7 +421,7 @@ func (t *task) failBatch(b *batch, err error, rest []int) []int {
 // FinalError returns the error for the caller, or nil if err is nil or the batch can be sent again.
 func FinalError(err error, reads bool) error {
 	switch {
-	case errors.Is(err, ErrTooLarge):
+	case errors.Is(err, ErrTooLarge), err == ErrWriterLeft:
 		return err
 	case errors.Is(err, partition.ErrUncertain) && !reads:
 		return outcomeUnknown(err)

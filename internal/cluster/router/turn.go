@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/chunk"
+	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/op"
 )
@@ -62,6 +63,7 @@ type turn struct {
 	waited   time.Duration   // in all calls of await that have met a lock
 	grace    time.Duration   // the op.PessimisticLock.GraceMilli of the transactions that it has last met
 	allowed  time.Duration   // by which the waits have extended the request timeout
+	attended bool            // whether the client was connected during a grace
 	reserved []op.WriterTurn // the last request for each reservation
 }
 
@@ -79,6 +81,10 @@ const (
 )
 
 var errTurnInterrupted = fmt.Errorf("%w: the write was interrupted while it waited for a pessimistic transaction"+Unchanged, ErrTryAgain)
+
+// ErrWriterLeft ends a write whose client has disconnected during the grace of a transaction. The writer must make no
+// further attempt.
+var ErrWriterLeft = fmt.Errorf("%w: the client closed its connection while the write waited for a pessimistic transaction"+Unchanged, ErrTryAgain)
 
 // await reserves names in place of the earlier ones, and returns when none is locked. It takes the locks away once the
 // writer has waited for Config.WriterWait and the grace of their transactions in total.
@@ -101,10 +107,24 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 		switch {
 		case caller.Err() != nil:
 			return errTurnInterrupted
+		case u.clientLeft(caller):
+			return ErrWriterLeft
 		case err != nil || holder == 0:
 			return err
 		}
 	}
+}
+
+// clientLeft reports whether the client has disconnected during a grace. A grace can exceed the timeout of a Redis
+// library, which then sends the write again. A client that has closed its connection earlier, as a shell pipe
+// does, expects the write to take effect.
+func (u *turn) clientLeft(ctx context.Context) bool {
+	if u.attended {
+		return cpugate.ClientOf(ctx).Gone()
+	}
+	inGrace := u.waited >= u.r.writerWait+turnPoll && u.grace > turnPoll
+	u.attended = inGrace && !cpugate.ClientOf(ctx).Gone()
+	return false
 }
 
 // allow extends the request timeout, which does not cover the time for which the writer may wait.

@@ -43,6 +43,7 @@ type lockHolder struct {
 	id         op.TxnID
 	ends       time.Duration // on the monotonic clock
 	graceMilli int64         // as in op.PessimisticLock
+	graceEnds  time.Duration // when graceMilli lapses, on the monotonic clock
 	names      []string
 	confirmed  bool
 	wounded    bool
@@ -301,8 +302,11 @@ func (a *PessimisticLocks) renew(o *op.PessimisticLock) {
 
 // extend applies the times of a request to its transaction.
 func (a *PessimisticLocks) extend(x *lockHolder, o *op.PessimisticLock) {
-	x.ends = max(x.ends, a.clock.Mono()+time.Duration(o.TTLMilli)*time.Millisecond)
+	ttl := time.Duration(o.TTLMilli) * time.Millisecond
+	x.ends = max(x.ends, a.clock.Mono()+ttl)
 	x.graceMilli = o.GraceMilli
+	// A coordinator renews several times within the TTL, so it has probably failed after half of that.
+	x.graceEnds = a.clock.Mono() + ttl/2
 }
 
 // drop releases all locks of a holder.

@@ -79,7 +79,9 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (res op.Result, dropped 
 			l.by.lost = []op.Name{l.name}
 			a.drop(l.by)
 		default:
-			res.Int = max(res.Int, l.by.graceMilli)
+			if a.clock.Mono() < l.by.graceEnds {
+				res.Int = max(res.Int, l.by.graceMilli)
+			}
 			if l.by.id > youngest {
 				youngest, dropped = l.by.id, l.by.whenDropped()
 				u.awaited = key
