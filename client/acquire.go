@@ -204,7 +204,11 @@ func (h *claim) bound(ctx context.Context, until time.Time) (context.Context, co
 	if h.lock.Wait == 0 {
 		return context.WithTimeout(ctx, reachTimeout)
 	}
-	return context.WithTimeout(ctx, max(0, time.Until(until))+waitSlack)
+	slack := waitSlack
+	if h.lock.Lease != nil { // The request leaves a stalled server early, and needs time to reach it again.
+		slack = repeatPatience
+	}
+	return context.WithTimeout(ctx, max(0, time.Until(until))+slack)
 }
 
 // granted records a reply to LOCK, whose TTL began no earlier than sent. It returns the name if the lock was

@@ -78,7 +78,8 @@ func (p *Pool) doBounded(ctx context.Context, c *Client, repeatable bool, args .
 	if repeatable {
 		return p.doMonitored(ctx, c, patience{least: repeatPatience, most: repeatPatience}, args...)
 	}
-	return p.doMonitored(ctx, c, patience{most: writePatience}, args...)
+	// No estimate shortens the time of a write. It cannot be repeated, and TCP may still recover from packet loss.
+	return p.doMonitored(ctx, c, patience{least: writePatience, most: writePatience}, args...)
 }
 
 // doMonitored is doPatiently, but also leaves a frozen server.

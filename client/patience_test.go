@@ -62,7 +62,7 @@ func TestSilentConnectionCostsSecondsOnAFastCluster(t *testing.T) {
 		d             time.Duration
 		seconds       int
 	}{
-		{"write", "KSET", 0, 6},
+		{"write", "KSET", 0, 30}, // It ignores the estimates.
 		{"TTL", "LOCK ", time.Second, 4},
 		{"TTL", "LOCK ", Forever, 6},
 		{"TTL", "UNLOCK", 0, 1},
@@ -123,10 +123,19 @@ func TestLongWaitRepeatsASlowGrantOnce(t *testing.T) {
 	})
 }
 
-func TestWriteOutlastsALateSlowdown(t *testing.T) {
+func TestRequestOutlastsALateSlowdown(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.serveEstimates(fastHello, "KSET", func() { f.stall(slowestTransaction) })
+		f.serveEstimates(fastHello, "EXEC", func() { f.stall(slowestTransaction) })
 		time.AfterFunc(5*time.Second, func() { f.serveEstimates(slowHello, "", func() {}) })
+		if err := perform(t.Context(), p, "locks", 0); err != nil || time.Since(f.began) < slowestTransaction {
+			t.Errorf("%v after %v", err, time.Since(f.began))
+		}
+	})
+}
+
+func TestWriteOutlastsPacketLossOnAFastCluster(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveEstimates(fastHello, "KSET", func() { f.stall(29 * time.Second) })
 		if err := perform(t.Context(), p, "write", 0); err != nil {
 			t.Error(err)
 		}
@@ -159,7 +168,9 @@ func TestAcquireReplacesASilentIdleConnection(t *testing.T) {
 }
 
 func TestRequestsOutlastAStalledServer(t *testing.T) {
-	for _, command := range []string{"PING", "LOCK ", "UNLOCK"} {
+	for command, stall := range map[string]time.Duration{
+		"PING": 5500 * time.Millisecond, "LOCK ": 8500 * time.Millisecond, "UNLOCK": 9500 * time.Millisecond,
+	} {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
 			f.serveLeases(noOverride)
 			perform(t.Context(), p, "write", 0)
@@ -167,7 +178,7 @@ func TestRequestsOutlastAStalledServer(t *testing.T) {
 			var resumes time.Time
 			f.serveLeases(func(call string) string {
 				if resumes.IsZero() && strings.HasPrefix(call, command) {
-					resumes = time.Now().Add(5500 * time.Millisecond)
+					resumes = time.Now().Add(stall)
 				}
 				f.stall(time.Until(resumes))
 				return replyTo("HELLO", fastHello)(call)

@@ -52,7 +52,7 @@ func (p *Pool) release(ctx context.Context, r release, do func(context.Context, 
 		defer stopMonitor()
 		ctx, stop := p.whileReceiving(ctx, c, pt)
 		defer stop()
-		due := time.Now().Add(callTimeout)
+		due := time.Now().Add(min(r.patience, repeatPatience))
 		err := do(ctx, c)
 		leftEarly := pt.repeat > 0 && errors.Is(context.Cause(ctx), errSilent) && time.Now().Before(due)
 		switch {

@@ -113,7 +113,7 @@ func TestLeadershipOutlastsSlowWrites(t *testing.T) {
 
 func TestWaitOnALeaseEndsAtASilentServer(t *testing.T) {
 	for want, fault := range map[time.Duration]func(*balancer){
-		(6 + 2) * time.Second:  (*balancer).freeze, // The release finds no server either.
+		(10 + 2) * time.Second: (*balancer).freeze, // The release finds no server either.
 		(1 + 30) * time.Second: (*balancer).forget,
 	} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
@@ -155,7 +155,7 @@ func TestReleaseLeavesASilentServer(t *testing.T) {
 		{"TTL", true, time.Second, 2 * time.Second},
 		{"TTL", false, 0, 6 * time.Second},
 		{"lease", true, time.Second, 2 * time.Second},
-		{"lease", true, 0, (6 + 2) * time.Second},
+		{"lease", true, 0, (9 + 2) * time.Second},
 		{"election", false, 0, 30 * time.Second},
 	} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {

@@ -70,6 +70,9 @@ func silentConnections(s *scenario) {
 		}},
 		{"COMMIT", "", func(c int) request { return request{Op: "transfer", On: c, Name: s.name("committed/"), Value: "v"} }},
 	} {
+		if test.kind == uncertain && s.agent.name == "go" { // A write in Go always has 30 s, which package client tests.
+			continue
+		}
 		p := startProxy(s.T, s.addrs[0])
 		r := test.prepare(s.connectWith(request{Addrs: []string{p.addr}, User: "app", Password: "secret"}))
 		commands := p.silence(test.command)
