@@ -30,6 +30,8 @@ type blockedCommand struct {
 	muted       bool      // CLIENT REPLY suppresses the reply
 	bindsLeases bool      // leases are bound to the connection
 	rest        []Request // the remaining commands of the pipeline
+
+	ready atomic.Bool // out is set, but Resume may have to wait until the client reads earlier replies
 }
 
 // sessionBlock suspends a session while one of its commands waits.
@@ -81,6 +83,7 @@ func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx co
 	resume := sb.s.Conn.Suspend(b.ctx.cancel)
 	begin(b.ctx, func(out op.Outcome) {
 		b.out = out
+		b.ready.Store(true)
 		resume()
 	})
 }

@@ -280,7 +280,7 @@ func (s *Session) sendIfDue(x *execution) {
 	case x.w.Len() < sendBytes && s.Conn.Reset != nil && s.Conn.Reset():
 		s.Work.Abandon()
 	default:
-		_ = s.Conn.Flush()
+		s.sendReplies()
 	}
 	s.Memory.ReleaseTo(x.w.Len())
 }

@@ -51,17 +51,30 @@ func (s *Session) longestDelayOfUser() (longest time.Duration) {
 }
 
 // replyDelay returns how long the client has waited for a reply that is due, or 0. It ignores administrative commands,
-// which can run for hours. Any goroutine may call it.
+// which can run for hours, and the time that the client takes to read. Any goroutine may call it.
 func (s *Session) replyDelay(now time.Time) time.Duration {
 	if row := s.info.command.Load(); row != nil && row.Has("admin") {
 		return 0
 	}
 	blocked := s.block.blocked.Load()
+	if blocked != nil && blocked.ready.Load() {
+		return 0
+	}
 	if blocked != nil && !s.h.pause.on.Load() {
 		return max(time.Since(blocked.ctx.deadline), 0)
 	}
 	if blocked == nil && !s.serving.Load() {
 		return 0
 	}
-	return now.Sub(time.UnixMilli(s.info.seen.Load()))
+	return now.Sub(time.UnixMilli(s.info.seen.Load())) - time.Duration(s.sendTime.Load())
+}
+
+// sendReplies sends the buffered replies. It keeps the wait for the socket out of replyDelay, because one client that
+// does not read would otherwise raise the estimates for all clients of its user.
+func (s *Session) sendReplies() {
+	wasServing := s.serving.Swap(false)
+	began := s.h.Now()
+	_ = s.Conn.Flush()
+	s.sendTime.Add(int64(s.h.Now().Sub(began)))
+	s.serving.Store(wasServing)
 }

@@ -1,12 +1,15 @@
 package commands
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/op"
+	"kahuna/internal/redis/resp"
 )
 
 func fixedReplyTimes() ReplyTimes {
@@ -68,5 +71,45 @@ func TestReplyTimesCoverAWaitOnlyAfterItsTimeout(t *testing.T) {
 		c.wantReplyTimes(t, 40, 6000)
 		time.Sleep(2 * time.Second)
 		c.wantReplyTimes(t, 2000, 6000)
+	})
+}
+
+func TestReplyTimesIgnoreAClientThatDoesNotRead(t *testing.T) {
+	paused(t, func(r *fixture) {
+		r.replyTimes = fixedReplyTimes
+		observer := r.client(2, 2)
+		var w resp.Writer
+		checks := 0
+		s := r.Open(command.Conn{ID: 1, Flush: func() error {
+			time.Sleep(time.Minute)
+			observer.wantReplyTimes(t, 40, 6000)
+			checks++
+			w.Reset()
+			return nil
+		}})
+		r.Table.Find([]byte("ping")).Direct = func(command.Host) {
+			time.Sleep(time.Second)
+			observer.wantReplyTimes(t, 2000, 6000)
+			checks++
+			w.SimpleString("PONG")
+		}
+		pipeline := []Request{{Args: [][]byte{[]byte("ECHO"), make([]byte, sendBytes)}}, {Args: [][]byte{[]byte("PING")}}}
+		for range 2 {
+			s.Serve(t.Context(), pipeline, &w)
+		}
+		if checks != 4 {
+			t.Errorf("%d checks ran, want 4", checks)
+		}
+	})
+}
+
+func TestReplyTimesIgnoreAWaitThatHasItsOutcome(t *testing.T) {
+	paused(t, func(r *fixture) {
+		r.replyTimes = fixedReplyTimes
+		s := r.Open(command.Conn{ID: 1, Suspend: func(func(error)) func() { return func() {} }})
+		begin := func(_ context.Context, done func(op.Outcome)) { done(op.Outcome{}) }
+		s.block.suspend(&execution{ctx: t.Context(), w: new(resp.Writer)}, time.Second, begin, &blockedCommand{})
+		time.Sleep(time.Minute)
+		r.client(2, 2).wantReplyTimes(t, 40, 6000)
 	})
 }

@@ -41,7 +41,9 @@ type Session struct {
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
 	killed          atomic.Bool // another goroutine has closed the connection
-	serving         atomic.Bool // Serve or Resume is running
+	serving         atomic.Bool // Serve or Resume is running, and does not wait for the socket
+
+	sendTime atomic.Int64 // the time.Duration spent in sendReplies since Serve was last called
 }
 
 // execution is the state of one call of Serve or Resume.
@@ -69,6 +71,7 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 	w.OnError(s.onError)
 	s.inDoubt = false
 	s.info.seen.Store(x.began.UnixMilli())
+	s.sendTime.Store(0)
 	s.serving.Store(true)
 	defer s.serving.Store(false)
 	s.drainPushes() // A client may send PING to learn of all earlier invalidations.
