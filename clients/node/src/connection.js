@@ -1,6 +1,7 @@
 import { createConnection, isIP } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { AbstractConnector, Redis } from "ioredis";
+import { now } from "./clock.js";
 import { onAbort, onTimeout } from "./lifetime.js";
 
 /** @typedef {string | Buffer | bigint | number} Arg */
@@ -111,6 +112,8 @@ export class OverdueError extends Error {}
 export class Connection {
   /** When the last reply arrived. */
   replied = -Infinity;
+  /** When the last byte arrived. */
+  received = -Infinity;
   /**
    * The address of the resolver that this connection has reached, or else has tried first.
    * @type {string | undefined}
@@ -170,6 +173,7 @@ export class Connection {
       this.#redis.options.password = password;
     }
     await this.#redis.connect();
+    this.#redis.stream.on("data", () => (this.received = now()));
   }
 
   /** @returns {boolean} */

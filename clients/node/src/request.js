@@ -468,8 +468,12 @@ export class Request {
     /** @type {Lifetime | undefined} */ let checks;
     const monitor = async () => {
       checks = new Lifetime(undefined, signal);
-      await this.#awaitLimit(patience, sent, checks.signal);
-      if (checks.signal.aborted) return;
+      let silentSince;
+      do {
+        silentSince = Math.max(sent, connection.received);
+        await this.#awaitLimit(patience, silentSince, checks.signal);
+        if (checks.signal.aborted) return;
+      } while (connection.received > silentSince); // a large reply is still arriving
       this.#leftEarly = true;
       connection.expire(now() - sent);
     };
@@ -486,17 +490,17 @@ export class Request {
   /**
    * Checks the server until it is frozen, the time for a reply has passed, or the signal is aborted.
    * @param {Patience} patience
-   * @param {number} sent
+   * @param {number} silentSince
    * @param {AbortSignal} signal
    * @returns {Promise<void>}
    */
-  async #awaitLimit(patience, sent, signal) {
+  async #awaitLimit(patience, silentSince, signal) {
     for (let last = false; !last && !signal.aborted; ) {
       const { alive, times } = await this.#checkServer(signal);
       if (!alive) return;
       const limit = limitMs(patience, times);
       // The call has its own timer for the longest time, which allows for a blocked event loop.
-      const leftMs = limit < limitMs(patience) ? Math.max(sent + limit - now(), CHECK_LEAD_MS) : Infinity;
+      const leftMs = limit < limitMs(patience) ? Math.max(silentSince + limit - now(), CHECK_LEAD_MS) : Infinity;
       last = leftMs <= 2 * CHECK_LEAD_MS;
       await sleep(last ? leftMs : Math.min(leftMs - CHECK_LEAD_MS, CHECK_INTERVAL_MS), signal);
     }

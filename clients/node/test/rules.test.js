@@ -5,6 +5,7 @@ import { getEventListeners, once } from "node:events";
 import { createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { now } from "../src/clock.js";
 import { Connection, OverdueError, settingsFor } from "../src/connection.js";
 import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
@@ -745,6 +746,24 @@ simulated("estimates keep slow requests alive", async (client, server) => {
       assert.equal(server.received(command).length, kind === "lease" && hello === PATIENT_HELLO ? 2 : 1, command);
       await sleep(20_000);
     }
+  }
+});
+
+simulated("silence counts from the last byte of a reply", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  for (const [delayMs, attempts] of [
+    [15_000, 1],
+    [17_000, 2],
+  ]) {
+    server.calls = [];
+    server.delaysMs = { "KSET a": delayMs };
+    const receive = () => {
+      server.calls.find(({ commands }) => commands[0][0] === "KSET").connection.received = now();
+      server.delaysMs = {};
+    };
+    for (const ms of [5000, 10_000]) setTimeout(receive, ms);
+    await perform("transaction", client);
+    assert.equal(server.received("KSET").length, attempts);
   }
 });
 

@@ -47,6 +47,7 @@ class FakeConnection:
         self.peer = peer
         self.open = True
         self.silent = False
+        self.received = float("-inf")
         self._exchange: asyncio.Task[None] | None = None
 
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:

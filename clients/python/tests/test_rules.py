@@ -969,6 +969,21 @@ class Timeouts(unittest.TestCase):
         await client.set("a", 1)
 
     @simulated
+    async def test_silence_counts_from_the_last_byte_of_a_reply(self, client: Client, server: Server) -> None:
+        def receive() -> None:
+            next(call for call in server.calls if call.commands[0][0] == "KSET").connection.received = _clock.now()
+            server.delays = {}
+
+        server.on("HELLO", FAST_HELLO)
+        for delay, attempts in ((15, 1), (17, 2)):
+            server.calls.clear()
+            server.delays = {"KSET a": delay}
+            for seconds in (5, 10):
+                asyncio.get_running_loop().call_later(seconds, receive)
+            await perform("transaction", client, None)
+            self.assertEqual(len(server.received("KSET")), attempts)
+
+    @simulated
     async def test_no_estimate_ends_the_transfer_of_a_large_value(self, client: Client, server: Server) -> None:
         server.on("HELLO", FAST_HELLO)
         server.delays = {"KGET a": 20}

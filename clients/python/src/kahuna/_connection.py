@@ -68,6 +68,8 @@ def _converting_errors() -> Iterator[None]:
 class Connection(Protocol):
     """A connection with one call at a time. It connects on first use."""
 
+    received: float  # when the last byte arrived, if a call can be overdue in the middle of a reply
+
     @property
     def peer(self) -> str | None:
         """The address of the resolver that it has tried last."""
@@ -275,6 +277,8 @@ _CLASSES: dict[Any, Any] = {
 
 
 class ThreadConnection:
+    received = float("-inf")  # a call reads to its end any reply that has begun
+
     def __init__(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> None:
         self._endpoint = endpoint
         self._connection = endpoint.new_connection(resolver, timeout, timeout)
@@ -372,6 +376,7 @@ class AsyncConnection:
     ) -> None:
         self._endpoint = endpoint
         self._connection = endpoint.new_connection(resolver, None, timeout)  # call bounds the whole exchange
+        self.received = float("-inf")
         self._start = start
         self._exchange: asyncio.Task[None] | None = None
         self._socket: Any = None
@@ -402,6 +407,16 @@ class AsyncConnection:
             raise BrokenError("the request was interrupted")
         self._exchange.result()
 
+    def _record_arrivals(self, reader: Any) -> None:
+        """Make a StreamReader update received, because redis-py reports only complete replies."""
+        feed_data = reader.feed_data
+
+        def record(data: bytes) -> None:
+            self.received = _clock.now()
+            feed_data(data)
+
+        reader.feed_data = record
+
     async def _send_and_read(self, commands: Commands, replies: list[Any], last: "asyncio.Task[None] | None") -> None:
         if last is not None:
             await last  # it reads its own late replies
@@ -411,6 +426,7 @@ class AsyncConnection:
                 await self._endpoint.set_password(self._connection, can_await=True)
                 await self._connection.connect()
                 self._socket = self._connection._writer.get_extra_info("socket")
+                self._record_arrivals(self._connection._reader)
             await self._connection.send_packed_command(packed, check_health=False)
             for _ in commands:
                 try:

@@ -444,8 +444,10 @@ class Request:
             return await link.connection.call(commands, pause, replies)
         last = False
         while not last:
+            silent_since = max(self.sent, link.connection.received)
             alive, times = await self._check_server()
-            left = max(self.sent + patience.limit(times) - _clock.now(), CHECK_LEAD) if alive else 0
+            due = min(silent_since + patience.limit(times), latest)
+            left = max(due - _clock.now(), CHECK_LEAD) if alive else 0
             pause = min(left - CHECK_LEAD, CHECK_INTERVAL)
             last = left <= 2 * CHECK_LEAD
             if not last and _clock.now() + pause + PROBE_TIMEOUT > latest:  # another check could take too long
@@ -453,6 +455,8 @@ class Request:
                 left = latest - _clock.now()
             with contextlib.suppress(OverdueError):  # the reply may have arrived during the check
                 return await link.connection.resume(left if last else pause)
+            if link.connection.received > silent_since and _clock.now() < latest:  # a large reply is still arriving
+                last = False
         self._left_early = _clock.now() < latest
         raise OverdueError(f"no reply within {_clock.now() - self.sent:.1f} s")
 
