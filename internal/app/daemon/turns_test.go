@@ -179,3 +179,22 @@ func TestFencedPessimisticTransactionBeforeFinalization(t *testing.T) {
 		c.want("v", "BEGIN PESSIMISTIC", "KSET k v IFHELD l "+plain(c.do("LOCK l me 60000")), "COMMIT", "GET k")
 	})
 }
+
+// The wake-up goes into a poll that the failed node has left behind.
+func TestWaiterOfAFailedNodeLosesItsTurn(t *testing.T) {
+	betweenDistantSites(t, func(s *simulated, leader int) {
+		victim, c := (leader+1)%3, s.dial(leader)
+		c.do("LOCK l first 600000")
+		lost := s.dial(victim)
+		defer lost.Close()
+		go lost.try("LOCK l lost 600000 WAIT 600000")
+		time.Sleep(10 * time.Second) // The waiter now only watches.
+		s.Net.LoseCancellations()
+		s.Net.Isolate(clustertest.Address(victim))
+		began := time.Now()
+		granted := !c.do("UNLOCK l first", "LOCK l next 600000 WAIT 60000").Nil()
+		if took := time.Since(began); !granted || took > blockedKeysBound {
+			t.Errorf("the next waiter has the lock after %v: %v", took, granted)
+		}
+	})
+}

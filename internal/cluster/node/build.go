@@ -127,6 +127,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Shipper: n.shipper, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
+		Unreachable: func(node string) bool { return n.status.Unreachable(node) },
 	})
 	n.upgrade = upgrade.New(upgrade.Config{
 		Self: n.membership.Self(), Join: cfg.Join, Oldest: min(op.Oldest, op.Newest-op.ClusterVersion(cfg.VersionsBehind)),

@@ -92,8 +92,25 @@ func (s *server) handlePoll(ctx context.Context, req pollRequest) (results pollR
 	}
 	for _, w := range session.State.takeFinished() {
 		results = append(results, waitResult{w.number, s.report(w)})
+		if w.unpolled != nil && s.deps.Unreachable != nil {
+			s.skipIfNodeFails(req.session.Node, w.condition.(turnCondition), w.replica)
+		}
 	}
 	return results, nil
+}
+
+// skipIfNodeFails ends the turn of a woken waiter once its node is unreachable. The poll that carries a wake-up can
+// outlive its node, and the next waiter would then wait out the time for a slow write.
+func (s *server) skipIfNodeFails(node string, c turnCondition, at *partition.Replica) {
+	time.AfterFunc(pollGrace/2, func() {
+		switch {
+		case s.ctx.Err() != nil || !at.Locks().AwaitsWrite(c.acquire.Name, c.acquire.Owner):
+		case s.deps.Unreachable(node):
+			c.leave(s.Service, at)
+		default:
+			s.skipIfNodeFails(node, c, at)
+		}
+	})
 }
 
 // report encodes the result of a waiter, and removes a waiter that timed out from the queue

@@ -78,6 +78,8 @@ type Deps struct {
 	Mono func() time.Duration
 	// CheckDisk returns an error while the disk is too full for writes.
 	CheckDisk func() error
+	// Unreachable reports whether another node has stopped responding. It may be nil.
+	Unreachable func(node string) bool
 }
 
 // Service runs the blocking commands of this node's clients, and queues those of other nodes at the

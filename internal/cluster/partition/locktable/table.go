@@ -227,6 +227,14 @@ func (s *Table) contextEnded(c *call) {
 // effect while the waiter has a call.
 func (s *Table) Leave(name, owner []byte) { s.waiters.leave(name, owner) }
 
+// AwaitsWrite reports whether a watch has woken an owner, which keeps its turn until its write arrives.
+func (s *Table) AwaitsWrite(name, owner []byte) bool {
+	s.waiters.mu.Lock()
+	defer s.waiters.mu.Unlock()
+	p := s.waiters.find(name, owner)
+	return p != nil && p.woken && p.state == served
+}
+
 // Waiters returns the number of lock waiters at this replica, including absent ones.
 func (s *Table) Waiters() int { return int(s.waiters.count.Load()) }
 
