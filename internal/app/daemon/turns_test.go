@@ -48,24 +48,22 @@ func TestConsumerEndsWhileItWaitsForItsTurn(t *testing.T) {
 	})
 }
 
-// The second of two transactions locks the list before the consumer that the first has woken can pop.
+// A push wakes the consumer, whose move then waits for the transaction that has locked its destination.
 func TestConsumerIsUnblockedWhileItWaitsForItsTurn(t *testing.T) {
 	simulate(t, configWith(t, "partitions", "2"), 1, func(s *simulated) {
-		first, second, consumer := s.dial(0), s.dial(0), s.dial(0)
+		producer, locker, consumer := s.dial(0), s.dial(0), s.dial(0)
 		id := plain(consumer.do("CLIENT ID"))
-		for _, pop := range []string{"BLPOP {a}l 0", "BLMOVE {a}l {a}m LEFT LEFT 0", "BLMOVE {a}l {b}m LEFT LEFT 0"} {
+		for _, destination := range []string{"{a}m", "{b}m"} {
 			var running sync.WaitGroup
-			running.Go(func() { consumer.want("nil", pop) })
-			first.do("BEGIN PESSIMISTIC", "RPUSH {a}l x")
-			running.Go(func() { second.do("BEGIN PESSIMISTIC", "LLEN {a}l") })
+			running.Go(func() { consumer.want("nil", "BLMOVE {a}l "+destination+" LEFT LEFT 0") })
 			time.Sleep(time.Second)
-			first.do("COMMIT")
+			locker.do("BEGIN PESSIMISTIC", "LLEN "+destination)
+			producer.do("RPUSH {a}l x")
 			time.Sleep(300 * time.Millisecond)
-			first.want(1, "CLIENT UNBLOCK "+id)
-			time.Sleep(2 * time.Second) // The consumer takes the lock away.
+			producer.want(1, "CLIENT UNBLOCK "+id)
+			locker.do("ROLLBACK")
 			running.Wait()
-			second.do("ROLLBACK")
-			first.want("x", "LPOP {a}l")
+			producer.want("x", "LPOP {a}l")
 		}
 	})
 }
