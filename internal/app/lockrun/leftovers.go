@@ -13,7 +13,11 @@ import (
 func (p *process) spareDaemons() {
 	p.sparing = p.adoptErr == nil && hasTable()
 	p.daemonsFrom = p.cancellation.earliest
-	if p.exitedAt.since(p.daemonsFrom) < survivalTime || len(p.leftovers()) > 0 {
+	p.signalsAtExit = p.cancellation.signals
+	switch {
+	case p.exitedAt.since(p.daemonsFrom) < survivalTime: // What a trap starts just before it exits is a cleanup.
+		p.daemonsFrom = p.exitedAt
+	case len(p.leftovers()) > 0:
 		p.daemonsFrom = p.cancellation.latest
 	}
 }
@@ -52,9 +56,9 @@ func (p *process) underNohup(r descendant) bool {
 	return r.ignored.has(syscall.SIGHUP) && !r.ignored.has(syscall.SIGTERM) && !inherited
 }
 
-// gotSignal reports whether r is older than the cancellation, and does not ignore all of its signals.
+// gotSignal reports whether r is older than the cancellation, and does not ignore all signals up to the command's exit.
 func (p *process) gotSignal(r descendant) bool {
-	return !r.startedAfter(p.cancellation.earliest) && p.cancellation.signals&^r.ignored != 0
+	return !r.startedAfter(p.cancellation.earliest) && p.signalsAtExit&^r.ignored != 0
 }
 
 // leftovers returns the processes for which the lock is kept after the command has exited. It records

@@ -25,9 +25,6 @@ func (p *process) terminateOrphans(waited time.Duration) {
 		}
 		p.interruptDaemon(group[0])
 	}
-	if waited >= cleanupDelay {
-		p.terminateUnreached(members)
-	}
 }
 
 // orphanedGroups returns the members of each group, other than the command's, that has no parent left in the job.
@@ -77,17 +74,4 @@ func (p *process) interruptDaemon(r descendant) {
 		p.interrupted[r.group] = true
 		p.sendAll(syscall.SIGINT, []descendant{r}, func(m descendant) bool { return m.group == r.group }, noGroup)
 	}
-}
-
-// terminateUnreached sends SIGTERM to the orphans in the command's group that started too late for the signal, and to their descendants there.
-func (p *process) terminateUnreached(members []descendant) {
-	unreached := map[int]bool{}
-	for _, r := range members {
-		late := r.isOrphan() && r.startedAfter(p.cancellation.earliest) && !p.reached[r.id()]
-		unreached[r.pid] = p.inCommandGroup(r) && (late || unreached[r.parent])
-		if unreached[r.pid] {
-			p.reached[r.id()] = true // even if it ignores SIGTERM, so that its later children get none
-		}
-	}
-	p.sendSingly(syscall.SIGTERM, members, func(r descendant) bool { return unreached[r.pid] })
 }

@@ -81,7 +81,6 @@ func TestOrphanDelays(t *testing.T) {
 		"daemon":                  {`setsid sh -c "$idle" & wait`, false, 0},
 		"daemon beside a step":    {`trap "" TERM; sleep 100 & trap - TERM; setsid sh -c "$idle" & wait`, false, cleanupDelay},
 		"new group":               {`trap 'timeout 100 sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
-		"new process":             {`trap 'sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
 		"group lost its leader":   {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$idle" & spin`, false, shutdownDelay},
 		"session lost its leader": {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, shutdownDelay},
 		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
@@ -171,5 +170,19 @@ func TestProcessStartedAroundCtrlC(t *testing.T) {
 				t.Errorf("spared %t, want %t", !x.spared, x.spared)
 			}
 		})
+	}
+}
+
+func TestBackgroundRollbackFinishesUnderTheLock(t *testing.T) {
+	p, out, _ := cancelled(t, `trap 'sh -c "$idle" & exit 0' TERM; echo $$; spin`)
+	rollback := nextProcess(t, out)
+	p.exitedAt = p.cancellation.earliest.minus(tick - survivalTime)
+	p.spareDaemons()
+	if !isLeftover(p, rollback) {
+		t.Error("the rollback is spared")
+	}
+	p.terminateOrphans(time.Hour)
+	if p.reached[rollback.id()] {
+		t.Error("the rollback got SIGTERM")
 	}
 }

@@ -36,6 +36,8 @@ type process struct {
 	// ignored then. Both are set before exited is closed.
 	exitedAt      moment
 	ignoredAtExit signalSet
+	// signalsAtExit is cancellation.signals when the command exited.
+	signalsAtExit signalSet
 
 	cancellation cancellation
 	// terminated has the times at which groups, other than the command's, have got SIGTERM.

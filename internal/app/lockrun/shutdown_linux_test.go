@@ -95,12 +95,14 @@ func TestDaemonSurvives(t *testing.T) {
 		signal       syscall.Signal
 		want         string
 	}{
-		"SIGINT":        {"setsid", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
-		"SIGINT, nohup": {"nohup", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
-		"SIGHUP":        {"setsid", `trap "exit 0" HUP; step once &`, syscall.SIGHUP, "hangup released 0"},
-		"SIGTERM":       {"setsid", `trap "exit 0" TERM; timeout 100 step &`, syscall.SIGTERM, "terminated released 0"},
-		"step in nohup": {"setsid", `trap "exit 0" TERM; nohup step once &`, syscall.SIGTERM, "terminated released 0"},
-		"kill 0":        {"setsid", `trap 'trap "" TERM; kill 0; wait $!; exit 0' WINCH; step once &`, syscall.SIGWINCH, "terminated released 0"},
+		"SIGINT":         {"setsid", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
+		"SIGINT, nohup":  {"nohup", `trap "exit 0" INT; step once &`, syscall.SIGINT, "terminated released 0"},
+		"SIGHUP":         {"setsid", `trap "exit 0" HUP; step once &`, syscall.SIGHUP, "hangup released 0"},
+		"SIGTERM":        {"setsid", `trap "exit 0" TERM; timeout 100 step &`, syscall.SIGTERM, "terminated released 0"},
+		"step in nohup":  {"setsid", `trap "exit 0" TERM; nohup step once &`, syscall.SIGTERM, "terminated released 0"},
+		"SIGPIPE":        {"setsid", `trap 'kill -PIPE $$' WINCH; step once &`, syscall.SIGWINCH, "terminated released 141"},
+		"SIGPIPE, nohup": {"nohup", `trap 'kill -PIPE $$' WINCH; step once &`, syscall.SIGWINCH, "terminated released 141"},
+		"kill 0":         {"setsid", `trap 'trap "" TERM; kill 0; wait $!; exit 0' WINCH; step once &`, syscall.SIGWINCH, "terminated released 0"},
 	} {
 		eachMode(t, name, func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, `trap : TERM; mkfifo ready fifo; hold sh job; echo $?`)
@@ -206,26 +208,17 @@ func TestSecondSIGTERMReachesAllLeftovers(t *testing.T) {
 	})
 }
 
-// No signal was meant for these services, which stay in the command's group.
+// The script continues after the signal, and starts a service that stays in the command's group.
 func TestUncancelledServiceSurvives(t *testing.T) {
-	for name, x := range map[string]struct {
-		job    string
-		signal syscall.Signal
-		status string
-	}{
-		"started by the trap": {`trap 'cat fifo & exit 0' TERM`, syscall.SIGTERM, "0"},
-		"closed output":       {`cat fifo & trap 'kill -PIPE $$' WINCH`, syscall.SIGWINCH, "141"},
-	} {
-		eachMode(t, name, func(t *testing.T, terminal bool) {
-			s := newScript(t, terminal, `trap "" HUP; mkfifo fifo; hold sh job; echo $?`)
-			s.write("job", x.job+`; echo $HOLDER; while :; do :; done`)
-			syscall.Kill(s.start().holder, x.signal)
-			s.prints("released")
-			s.prints(x.status)
-			s.feed("alive")
-			s.ends("alive")
-		})
-	}
+	eachMode(t, "started after the signal", func(t *testing.T, terminal bool) {
+		s := newScript(t, terminal, `trap "" HUP; mkfifo fifo; hold sh job; echo $?`)
+		s.write("job", `trap 'sleep 1.5; cat fifo & exit 0' TERM; echo $HOLDER; while :; do :; done`)
+		syscall.Kill(s.start().holder, syscall.SIGTERM)
+		s.prints("released")
+		s.prints("0")
+		s.feed("alive")
+		s.ends("alive")
+	})
 }
 
 // The name of a process can contain any byte.

@@ -134,7 +134,8 @@ func TestSupervisor(t *testing.T) {
 		"daemon detaches in time":  {Term, "int@1 exit@2 steps-end@2.49", "interrupt@1 done@2.5"},
 		"daemon detaches too late": {Term, "int@1 exit@2 end@2.51", "interrupt@1 notice@2.5 background@2.5 done@2.51"},
 		"failure spares no daemon": {Term, "steps-end@0 term@1 fail@2 end@2.5", "terminated@1 done@2.5"},
-		"closed output":            {Term, "pipe@2", "done@2"},
+		"closed output":            {Term, "steps-end@0 pipe@2", "done@2"},
+		"closed output, steps":     {Term, "pipe@2 end@2.75", "terminated@2.5 done@2.75"},
 		"cancelled, closed output": {Term, "steps-end@0 term@1 pipe@2 end@2.5", "terminated@1 done@2.5"},
 		"loss spares no daemon":    {Term, "term@1 exit@2 lose@2.25 steps-end@3", "terminated@1 other-groups@2.25 kill@7.25 lost@7.25"},
 		"Ctrl-C in a shutdown":     {Term, "int@1 int@9 end@10", "interrupt@1 interrupt@9 done@10"},
@@ -167,11 +168,11 @@ func supervise(t *testing.T, onLost OnLost, terminal bool, script string) (actio
 	return actions
 }
 
-// Only a reload that a successful command has survived cancels nothing.
+// A SIGHUP that may ask for a reload reaches the command's steps only if they outlive the command.
 func TestSupervisorReload(t *testing.T) {
 	for script, want := range map[string]string{
-		"hup@1 exit@2":                 "command:hangup@1 done@2",
-		"hup@1.125 exit@2 end@2.75":    "command:hangup@1.125 notice@2.5 hangup@2.5 done@2.75",
+		"hup@1 steps-end@1.5 exit@2":   "command:hangup@1 done@2",
+		"hup@0.5 exit@2 end@2.75":      "command:hangup@0.5 notice@2.5 hangup@2.5 done@2.75",
 		"hup@1 fail@2 end@2.25":        "command:hangup@1 hangup@2 done@2.25",
 		"term@0 hup@1 exit@2 end@2.25": "terminated@0 command:hangup@1 done@2.25",
 	} {

@@ -36,15 +36,6 @@ type leftoverWait struct {
 
 func (l *leftoverWait) active() bool { return !l.signalsFrom.IsZero() }
 
-// exitedNormally reports whether nothing has cancelled the job. A closed output cancels nothing. Nor
-// does a SIGHUP that only the command has got, if the command has continued and succeeded.
-func (w *supervisor) exitedNormally() bool {
-	if w.cancelled == 0 {
-		return !w.p.signaled() || w.p.status() == 128+int(syscall.SIGPIPE)
-	}
-	return !w.groupCancelled && w.p.status() == 0 && time.Since(w.cancelledAt) >= survivalTime
-}
-
 // commandExited starts the wait for leftovers, and reports whether the job has ended. The processes that
 // a command leaves behind are no part of the job after a normal exit.
 //
@@ -54,11 +45,13 @@ func (w *supervisor) commandExited() (done bool) {
 	if w.stopping() {
 		return false
 	}
-	if w.exitedNormally() && !w.outerLost {
+	exitedNormally := w.cancelled == 0 && !w.p.signaled()
+	if exitedNormally && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
-	if w.p.status() == 0 && !w.outerLost {
+	outputClosed := w.cancelled == 0 && w.p.status() == 128+int(syscall.SIGPIPE)
+	if (w.p.status() == 0 || outputClosed) && !w.outerLost {
 		w.p.spareDaemons()
 		w.wait.signalsFrom = time.Now().Add(detachDelay)
 	}
