@@ -47,6 +47,7 @@ func TestKillReachesAll(t *testing.T) {
 			t.Errorf("group %t: %q, %v", group, rest, err)
 		}
 		<-p.exited
+		<-p.end() // Until then, p would also reap the next command.
 		if s := p.status(); s != 128+int(syscall.SIGKILL) {
 			t.Errorf("group %t: status %d", group, s)
 		}
@@ -64,6 +65,7 @@ func TestKillReachesWhatIsLeft(t *testing.T) {
 		if _, err := io.ReadAll(out); err != nil {
 			t.Errorf("group %t: %v", group, err)
 		}
+		<-p.end() // Until then, p would also reap the next command.
 		if s := p.status(); s != 128+int(syscall.SIGTERM) {
 			t.Errorf("group %t: status %d", group, s)
 		}
