@@ -1,6 +1,9 @@
 package lockrun
 
-import "time"
+import (
+	"syscall"
+	"time"
+)
 
 // deliveryLag is how long the holder may take to notice a signal that the job has received at the same time.
 // If it takes longer, a new daemon counts as a step, which keeps holders apart.
@@ -54,4 +57,10 @@ func (c *cancellation) lostLeader(session int) bool {
 	}
 	now, _ := lookUp(session)
 	return now.id() != leader
+}
+
+// missed reports whether r is older than the signals, and has no handler for them or for the SIGTERM that a parent may send
+// in their place. It is therefore not cleaning up.
+func (c *cancellation) missed(r descendant) bool {
+	return r.startedBefore(c.earliest) && r.caught&c.signals == 0 && !r.survives(syscall.SIGTERM)
 }

@@ -24,12 +24,14 @@ func (p *process) spareDaemons() {
 
 // isSpared reports whether spareDaemons has removed r and its descendants from the job.
 func (p *process) isSpared(r descendant) bool {
-	return p.sparing && r.isOrphan() && p.isDaemon(r) && !isHelper(r)
+	return p.sparing && (p.isDaemon(r) || r.isOrphan() && p.readers[r.id()])
 }
 
-// isDaemon reports whether the cancellation does not apply to the orphan r.
+// isDaemon reports whether r is an orphan to which the cancellation does not apply.
 func (p *process) isDaemon(r descendant) bool {
 	switch {
+	case !r.isOrphan(), isHelper(r):
+		return false
 	case p.inOtherSession(r):
 		return p.inDaemonSession(r)
 	case p.reached[r.id()], p.stepChildren[r.id()], r.startedAfter(p.exitedAt):
@@ -64,6 +66,9 @@ func (p *process) gotSignal(r descendant) bool {
 // leftovers returns the processes for which the lock is kept after the command has exited. It records
 // their children, which remain leftovers as orphans.
 func (p *process) leftovers() []descendant {
+	if p.sparing {
+		p.readers = readersOf(p.tree.members(nil, nil), p.isDaemon)
+	}
 	members := p.tree.members(nil, p.isSpared)
 	for _, r := range members {
 		if !r.isOrphan() && !r.startedAfter(p.exitedAt) { // isDaemon needs no record of later ones.
@@ -73,18 +78,18 @@ func (p *process) leftovers() []descendant {
 	return members
 }
 
-// onlyDaemonsRemain reports whether descendants remain, and none of them is a leftover.
-func (p *process) onlyDaemonsRemain() bool {
+// remainingDaemons returns the spared processes once no leftover remains, and otherwise nil.
+func (p *process) remainingDaemons() []descendant {
 	if !p.sparing {
-		return false
+		return nil
 	}
 	// A reading of the process table misses a leftover that forks and exits meanwhile. The next one finds its child.
 	for range 2 {
 		if len(p.leftovers()) > 0 {
-			return false
+			return nil
 		}
 	}
-	return slices.ContainsFunc(p.tree.members(nil, nil), p.isSpared)
+	return slices.DeleteFunc(p.tree.members(nil, nil), func(r descendant) bool { return !p.isSpared(r) })
 }
 
 // killLeftovers kills the job, but not its spared daemons.

@@ -16,8 +16,9 @@ const (
 // terminateOrphans signals the leftovers that no parent in the job can end, if they are due after a wait of this length.
 func (p *process) terminateOrphans(waited time.Duration) {
 	members := p.recipients(nil)
+	readers := readersOf(members, p.inDaemonSession)
 	stepsRemain := slices.ContainsFunc(members, func(r descendant) bool {
-		return r.isOrphan() && (!p.inDaemonSession(r) || r.startedAfter(p.cancellation.latest))
+		return r.isOrphan() && !readers[r.id()] && (!p.inDaemonSession(r) || r.startedAfter(p.cancellation.latest))
 	})
 	for _, group := range p.orphanedGroups(members) {
 		if waited >= p.delay(group, stepsRemain) {
@@ -47,10 +48,13 @@ func (p *process) orphanedGroups(members []descendant) map[int][]descendant {
 //
 // The group's parent may have relayed the signal, and a second signal would end the cleanup. The
 // signs of that are a leader that has ended, and a process that started during the command's shutdown.
+// They do not count if the signal would have killed the group's orphans, as when runuser has signaled only their shell.
 func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 	c := &p.cancellation
 	isNew, hasLeader, reacted := !c.groups[group[0].group], false, false
+	mayHaveSignal := false
 	for _, r := range group {
+		mayHaveSignal = mayHaveSignal || r.isOrphan() && !c.missed(r)
 		isNew = isNew && r.startedAfter(c.latest)
 		hasLeader = hasLeader || r.pid == r.group
 		reacted = reacted || r.startedAfter(c.earliest) && r.startedBefore(p.exitedAt)
@@ -59,6 +63,8 @@ func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 	switch {
 	case isNew, daemon && stepsRemain:
 		return cleanupDelay
+	case !mayHaveSignal:
+		return 0
 	case reacted, !daemon && !hasLeader:
 		return shutdownDelay
 	}

@@ -48,6 +48,8 @@ type process struct {
 	reached map[processID]bool
 	// stepChildren has the processes that were seen as children of leftovers.
 	stepChildren map[processID]bool
+	// readers has the processes that read the output of spared daemons.
+	readers map[processID]bool
 	// daemonsFrom is the moment after which a process that the command has started is a daemon.
 	daemonsFrom moment
 	// sparing is set while the command's daemons are no part of the job.

@@ -84,6 +84,7 @@ func TestOtherGroupsGoToo(t *testing.T) {
 			if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
 				t.Errorf("group %t, %q: %q, %v", group, trap, rest, err)
 			}
+			<-p.ended
 		}
 	}
 }
@@ -98,6 +99,7 @@ func TestTerminateReachesStopped(t *testing.T) {
 		if rest, _ := io.ReadAll(out); !strings.HasPrefix(string(rest), "bye") || p.status() != 5 {
 			t.Errorf("group %t: %q, status %d", group, rest, p.status())
 		}
+		<-p.ended
 	}
 }
 

@@ -237,3 +237,33 @@ func TestNoticeEscapesNames(t *testing.T) {
 		})
 	}
 }
+
+// The readers of a daemon's output neither keep the lock nor end before the daemon.
+func TestDaemonKeepsItsReaders(t *testing.T) {
+	const daemon = `setsid sh -c 'echo $HOLDER; exec cat fifo'`
+	for name, start := range map[string]string{
+		"output of the script": `exec > >(tee -i log); ` + daemon,
+		"pipeline":             daemon + ` | tee -i log | tee -i copy`,
+	} {
+		eachMode(t, name, func(t *testing.T, terminal bool) {
+			s := newScript(t, terminal, `trap "" HUP; mkfifo fifo; hold bash job; echo $?`)
+			s.write("job", `trap "exit 0" INT; `+start+` & while :; do :; done`)
+			syscall.Kill(s.start().holder, syscall.SIGINT)
+			s.prints("released")
+			s.prints("0")
+			s.feed("alive")
+			s.ends("alive")
+		})
+	}
+}
+
+func TestSparedDaemonsAreNamed(t *testing.T) {
+	t.Parallel()
+	s := newScript(t, false, `mkfifo fifo; hold sh job`)
+	s.write("job", `trap "exit 0" TERM; setsid sh -c 'echo $HOLDER; read line <fifo' & wait`)
+	if notice := s.awaitNotice("sh"); !strings.Contains(notice, "without the lock") {
+		t.Errorf("the notice is %q", notice)
+	}
+	s.feed("")
+	s.ends("released")
+}

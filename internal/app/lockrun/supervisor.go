@@ -33,7 +33,7 @@ type job interface {
 	signaled() bool
 	status() int
 	leftovers() []descendant
-	onlyDaemonsRemain() bool
+	remainingDaemons() []descendant
 }
 
 // supervisor decides, in the guardian, which signals a job gets and when it has ended.

@@ -40,9 +40,15 @@ func (r *recorder) terminateOrphans(time.Duration)   {}
 func (r *recorder) terminateOtherGroups()            { r.note("other-groups") }
 func (r *recorder) cancel(e event)                   { r.note(e.Signal.String()) }
 func (r *recorder) spareDaemons()                    { r.sparing = true }
-func (r *recorder) onlyDaemonsRemain() bool          { return r.sparing && r.stepsEnded.Load() }
 func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }
 func (r *recorder) kill()                            { r.note("kill"); r.finish() }
+
+func (r *recorder) remainingDaemons() []descendant {
+	if r.sparing && r.stepsEnded.Load() {
+		return []descendant{{name: "daemon"}}
+	}
+	return nil
+}
 
 func (r *recorder) terminateAll(forwarded bool) {
 	if forwarded {

@@ -61,7 +61,8 @@ func (w *supervisor) commandExited() (done bool) {
 // pollLeftovers sends the signals that are due, and reports whether the job has ended. It must
 // poll, because a process is not notified when it adopts an orphan.
 func (w *supervisor) pollLeftovers() (done bool) {
-	if w.p.onlyDaemonsRemain() {
+	if daemons := w.p.remainingDaemons(); len(daemons) > 0 {
+		w.nameDaemons(daemons)
 		return true
 	}
 	elapsed := time.Since(w.wait.signalsFrom)
@@ -99,6 +100,13 @@ func (w *supervisor) explainSteps() {
 	}
 	if steps := w.p.leftovers(); len(steps) > 0 {
 		w.logf("the command exited with 0 after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", listed(steps))
+	}
+}
+
+// nameDaemons names the processes that outlive a cancelled job. A step for which the script has not waited can be among them.
+func (w *supervisor) nameDaemons(daemons []descendant) {
+	if w.p.status() == 0 {
+		w.logf("the command exited with 0 after a signal; its daemons keep running without the %s%s", w.spec.Noun, listed(daemons))
 	}
 }
 
