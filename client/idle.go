@@ -58,7 +58,7 @@ func (p *Pool) probeIdle(ctx context.Context, c *Client) error {
 	pinging, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(pingOverdue, func() {
-		e := p.askForEstimate(addr)
+		e := p.estimators[addr].ask()
 		<-e.done
 		if e.replied && sleep(pinging, estimateLead) {
 			cancel(errSilent)

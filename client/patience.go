@@ -12,8 +12,6 @@ import (
 const (
 	// estimateInterval is the longest time between two questions. It exceeds a slice, so that an idle waiter asks none.
 	estimateInterval = 4 * time.Second
-	// estimateTimeout is the time for the server's answer.
-	estimateTimeout = 2 * time.Second
 	// estimateLead is the time after the last answer for a reply that is already on its way.
 	estimateLead = 250 * time.Millisecond
 
@@ -26,9 +24,6 @@ const (
 	// slowBytesPerSecond is the speed of the slowest link, for the time that sending a request takes.
 	slowBytesPerSecond = 100_000
 )
-
-// replyTimes holds the estimates of HELLO with REPLYTIME.
-type replyTimes struct{ usual, longest time.Duration }
 
 // patience bounds the time for which the connection of a request may be silent.
 type patience struct {
@@ -73,7 +68,7 @@ func (p *Pool) doPatiently(ctx context.Context, c *Client, pt patience, args ...
 // Calls may be nested.
 func (p *Pool) whileReceiving(ctx context.Context, c *Client, pt patience) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	s := &silence{pool: p, addr: c.next, patience: pt, began: time.Now()}
+	s := &silence{estimator: p.estimators[c.next], patience: pt, began: time.Now()}
 	outer := c.conn.received
 	c.conn.received = func() {
 		s.interrupt()
@@ -96,11 +91,10 @@ func (p *Pool) whileReceiving(ctx context.Context, c *Client, pt patience) (_ co
 
 // silence measures how long the connection of a request has received nothing.
 type silence struct {
-	pool     *Pool
-	addr     int
-	patience patience
-	began    time.Time
-	received atomic.Int64 // the time.Duration from began to the last arrival
+	estimator *estimator
+	patience  patience
+	began     time.Time
+	received  atomic.Int64 // the time.Duration from began to the last arrival
 }
 
 func (s *silence) interrupt() { s.received.Store(int64(time.Since(s.began))) }
@@ -143,7 +137,7 @@ func (s *silence) currentLimit(ctx context.Context) time.Duration {
 	}
 	ctx, cancel := context.WithTimeout(ctx, most-s.length())
 	defer cancel()
-	e := s.pool.askForEstimate(s.addr)
+	e := s.estimator.ask()
 	select {
 	case <-e.done:
 	case <-ctx.Done():
@@ -153,44 +147,4 @@ func (s *silence) currentLimit(ctx context.Context) time.Duration {
 		return least
 	}
 	return min(max(s.patience.limit(e.times), s.length()+estimateLead), most)
-}
-
-// estimate is one question for the replyTimes of a server, which concurrent requests share.
-type estimate struct {
-	done       chan struct{} // closed when the other fields are set
-	times      *replyTimes   // nil if the server gave none
-	replied    bool          // the server serves new connections, but may be of an earlier release
-	unanswered bool          // the server neither replied nor refused the connection
-}
-
-// askForEstimate returns the open question to the address with an index, and starts one if necessary.
-func (p *Pool) askForEstimate(addr int) *estimate {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.estimates[addr] == nil {
-		p.estimates[addr] = &estimate{done: make(chan struct{})}
-		go p.runEstimate(addr, p.estimates[addr])
-	}
-	return p.estimates[addr]
-}
-
-// runEstimate uses a new connection, because the idle ones may be silent too. It ignores Close, as a release does.
-func (p *Pool) runEstimate(addr int, e *estimate) {
-	c := p.newClientAt(addr)
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), max(estimateTimeout, c.o.DialTimeout))
-	defer cancel()
-	r, err := c.Do(ctx, "HELLO", "2", "REPLYTIME")
-	e.replied = err == nil || serverErrorHas(err, "HELLO option")
-	e.unanswered = err != nil && endOf(ctx) != nil
-	if r.Field("longest-reply-ms") != nil {
-		e.times = &replyTimes{
-			usual:   time.Duration(r.number("usual-reply-ms")) * time.Millisecond,
-			longest: time.Duration(r.number("longest-reply-ms")) * time.Millisecond,
-		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.estimates[addr] = nil
-	close(e.done)
 }

@@ -24,21 +24,21 @@ type Pool struct {
 	open      context.Context // cancelled by Close
 	close     context.CancelCauseFunc
 
-	renewer   renewer
-	checker   renewer        // so that checks share no batch and no sender with renewals
-	acquiring sync.WaitGroup // the calls of Acquire and Campaign
-	gates     []dialGate     // one for each address
+	renewer    renewer
+	checker    renewer        // so that checks share no batch and no sender with renewals
+	acquiring  sync.WaitGroup // the calls of Acquire and Campaign
+	gates      []dialGate     // one for each address
+	estimators []*estimator   // one for each address
 
 	mu       sync.Mutex
 	next     int // index of the current address
 	routes   routes
 	trimming *time.Timer // nil unless trimIdle is due
 	// These have one element for each address, which may be nil.
-	idle      [][]*Client
-	reserved  []*conn // for renewals; nil while in use
-	overdue   []*conn // reserved connections whose replies are late
-	checks    []*livenessCheck
-	estimates []*estimate
+	idle     [][]*Client
+	reserved []*conn // for renewals; nil while in use
+	overdue  []*conn // reserved connections whose replies are late
+	checks   []*livenessCheck
 }
 
 // NewPool returns a Pool that connects on first use.
@@ -47,12 +47,12 @@ func NewPool(o Options) *Pool {
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
 	p.overdue = make([]*conn, n)
-	p.estimates = make([]*estimate, n)
 	p.resolvers, p.clock = newResolvers(o), newClock()
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
 	p.checker.pool, p.checker.schedules = p, map[*schedule]struct{}{}
-	for range n {
+	for addr := range n {
+		p.estimators = append(p.estimators, &estimator{newClient: func() *Client { return p.newClientAt(addr) }})
 		p.gates = append(p.gates, newDialGate())
 	}
 	p.keyspace.send = p.call
