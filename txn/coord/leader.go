@@ -1,15 +1,16 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/proposal"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
@@ -59,9 +60,13 @@ func (x *execution) atLeader(ctx context.Context) error {
 		local = nil
 		return encodeJob(x.job, x.keys)
 	})
+	x.unchanged = res.Status == op.OK && res.Int == wroteNothing
 	switch {
 	case err != nil:
 		return err
+	case res.Status == op.Unsupported && len(res.Value) > 0:
+		x.claims, err = codec.Decode[[]op.Name](res.Value)
+		return cmp.Or(err, errNeedsTurn)
 	case res.Status != op.OK:
 		x.latched = x.latched || res.Status == op.Unsupported && res.Int >= manyPages
 		return errDeclined
@@ -85,7 +90,6 @@ type leaderRun struct {
 	retried   bool
 	conflicts int
 	claims    []op.Name // of the last attempt that has met a pessimistic lock
-	unchanged bool      // of the last attempt, as in router.Attempt
 	// unchecked is the ID of this attempt if its estimate of the time must be checked. Otherwise its TS is 0.
 	unchecked tso.ID
 	failure   error // the error of the last Job.Run
@@ -95,34 +99,24 @@ type leaderRun struct {
 // recordedReplyBytes is the size of the largest reply that is recorded with a shipped transaction.
 const recordedReplyBytes = 1 << 10
 
+// wroteNothing is the Int of a successful leaderRun that is router.Attempt.Unchanged.
+const wroteNothing = 1
+
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
 // op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
-func (l *leaderRun) run(ctx context.Context) (res op.Result, err error) {
+//
+// If a pessimistic lock is the reason, Value has the transaction's claims. The client's node waits for the turn, because
+// only it can see whether the client is still there. A node of release 1.6.0 ignores Value, and waits on another path.
+func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	l.applied = len(l.job.Watches) > 0
 	until := time.Now().Add(l.c.retryTime())
-	l.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
-		if w.Err == router.ErrWriterLeft {
-			err = w.Err
-			return router.Attempt{}
-		}
-		if w.Err != nil {
-			res, err = op.Result{Status: op.Again}, nil
-			return router.Attempt{}
-		}
-		until, l.retried = until.Add(w.Took), w.Waited
-		res, err = l.runAttempts(ctx, until)
-		return router.Attempt{Locked: err == keyqueue.ErrLocked, Claims: l.claims, Unchanged: l.unchanged}
-	})
-	return res, err
-}
-
-// runAttempts is run until an attempt meets a pessimistic lock. It retries conflicts until the given time.
-func (l *leaderRun) runAttempts(ctx context.Context, until time.Time) (op.Result, error) {
 	for ; ; l.retried = true {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
 			return op.Result{Status: op.Unsupported, Int: int64(l.pages)}, nil
+		case err == keyqueue.ErrLocked:
+			return op.Result{Status: op.Unsupported, Value: codec.Append(nil, &l.claims)}, nil
 		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
 			l.applied = true
 		case err == keyqueue.ErrKeyBusy:
@@ -185,7 +179,9 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 	if err == keyqueue.ErrLocked {
 		l.claims = t.set.claims()
 	}
-	l.unchanged = err == nil && len(records) == 0
+	if err == nil && len(records) == 0 {
+		res.Int = wroteNothing
+	}
 	res.Done = done || failure != nil
 	return res, err
 }

@@ -22,6 +22,9 @@ func (x *execution) run(ctx context.Context) (out Outcome, err error) {
 	x.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
 		x.until = x.until.Add(w.Took)
 		err = w.Err
+		if err == nil && w.Waited { // Another node may run the attempt.
+			err = router.Recheck(ctx)
+		}
 		if err == nil {
 			out, err = x.runAttempts(ctx)
 		}

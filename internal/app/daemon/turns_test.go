@@ -50,10 +50,11 @@ func TestConsumerEndsWhileItWaitsForItsTurn(t *testing.T) {
 
 // A push wakes the consumer, whose move then waits for the transaction that has locked its destination.
 func TestConsumerIsUnblockedWhileItWaitsForItsTurn(t *testing.T) {
-	simulate(t, configWith(t, "partitions", "2"), 1, func(s *simulated) {
-		producer, locker, consumer := s.dial(0), s.dial(0), s.dial(0)
-		id := plain(consumer.do("CLIENT ID"))
-		for _, destination := range []string{"{a}m", "{b}m"} {
+	simulate(t, configWith(t, "partitions", "2"), 3, func(s *simulated) {
+		for i := range 6 {
+			through, destination := i%3, []string{"{a}m", "{b}m"}[i%2]
+			producer, locker, consumer := s.dial(through), s.dial(through), s.dial(through)
+			id := plain(consumer.do("CLIENT ID"))
 			var running sync.WaitGroup
 			running.Go(func() { consumer.want("nil", "BLMOVE {a}l "+destination+" LEFT LEFT 0") })
 			time.Sleep(time.Second)
@@ -146,7 +147,8 @@ func TestStalledTransactionHasNoGrace(t *testing.T) {
 func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		c := s.dial(leader)
-		for _, write := range []string{"INCR k", "EVAL return(redis.call('INCR',KEYS[1])) 1 k"} {
+		for i := range 4 {
+			through, write := (leader+i/2)%3, []string{"INCR k", "EVAL return(redis.call('INCR',KEYS[1])) 1 k"}[i%2]
 			for leaves, want := range map[time.Duration]int{0: 1, 3 * time.Second: 0, time.Hour: 1} {
 				c.do("SET k 0")
 				time.Sleep(time.Second)
@@ -154,7 +156,7 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 				s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
 				var gone atomic.Bool
 				time.AfterFunc(leaves, func() { gone.Store(true) })
-				serveOnce(s, leader, &gone, write)
+				serveOnce(s, through, &gone, write)
 				c.want(want, "GET k")
 			}
 		}
