@@ -198,3 +198,25 @@ func TestWaiterOfAFailedNodeLosesItsTurn(t *testing.T) {
 		}
 	})
 }
+
+// The leader runs the script, and must tell the client's node that it has lost to the transaction.
+func TestScriptThatChangesNothingKeepsItsTurn(t *testing.T) {
+	simulate(t, configWith(t), 3, func(s *simulated) {
+		const incrementIf = "EVAL return(redis.call('GET',KEYS[1])==ARGV[1]and(redis.call('INCR',KEYS[1]))) 1 k "
+		for through := range 3 {
+			locker, writer := s.dial(0), s.dial(through)
+			locker.do("SET k 0")
+			time.Sleep(time.Second)
+			locker.do("BEGIN PESSIMISTIC", "INCR k")
+			var writing sync.WaitGroup
+			writing.Go(func() {
+				writer.want("nil", incrementIf+"0")
+				time.Sleep(100 * time.Millisecond)
+				writer.want(2, incrementIf+"1")
+			})
+			time.Sleep(300 * time.Millisecond)
+			locker.do("COMMIT", "BEGIN PESSIMISTIC", "INCR k", "COMMIT")
+			writing.Wait()
+		}
+	})
+}
