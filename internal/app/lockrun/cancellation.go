@@ -1,9 +1,6 @@
 package lockrun
 
-import (
-	"syscall"
-	"time"
-)
+import "time"
 
 // deliveryLag is how long the holder may take to notice a signal that the job has received at the same time.
 // If it takes longer, a new daemon counts as a step, which keeps holders apart.
@@ -19,6 +16,8 @@ type cancellation struct {
 	groups map[int]bool
 	// leaders has the session leaders that had a parent in the job, by PID.
 	leaders map[int]processID
+	// underSu has the sessions that su or runuser has started. These programs signal only the leader.
+	underSu map[int]bool
 }
 
 // begin records the signal of e, which the job has received or is about to.
@@ -36,15 +35,18 @@ func (c *cancellation) begin(e event) {
 // observe records the groups and sessions of the members that are older than the signal.
 func (c *cancellation) observe(members []descendant) {
 	if c.groups == nil {
-		c.groups, c.leaders = map[int]bool{}, map[int]processID{}
+		c.groups, c.leaders, c.underSu = map[int]bool{}, map[int]processID{}, map[int]bool{}
 	}
+	names := map[int]string{}
 	for _, r := range members {
+		names[r.pid] = r.name
 		if r.startedAfter(c.earliest) {
 			continue
 		}
 		c.groups[r.group] = true
 		if r.pid == r.session && !r.isOrphan() {
 			c.leaders[r.pid] = r.id()
+			c.underSu[r.pid] = names[r.parent] == "su" || names[r.parent] == "runuser"
 		}
 	}
 }
@@ -57,10 +59,4 @@ func (c *cancellation) lostLeader(session int) bool {
 	}
 	now, _ := lookUp(session)
 	return now.id() != leader
-}
-
-// missed reports whether r is older than the signals, and has no handler for them or for the SIGTERM that a parent may send
-// in their place. It is therefore not cleaning up.
-func (c *cancellation) missed(r descendant) bool {
-	return r.startedBefore(c.earliest) && r.caught&c.signals == 0 && !r.survives(syscall.SIGTERM)
 }

@@ -24,7 +24,7 @@ func (p *process) spareDaemons() {
 
 // isSpared reports whether spareDaemons has removed r and its descendants from the job.
 func (p *process) isSpared(r descendant) bool {
-	return p.sparing && (p.isDaemon(r) || r.isOrphan() && p.readers[r.id()])
+	return p.sparing && (p.isDaemon(r) || p.readers[r.id()])
 }
 
 // isDaemon reports whether r is an orphan to which the cancellation does not apply.
@@ -67,7 +67,7 @@ func (p *process) gotSignal(r descendant) bool {
 // their children, which remain leftovers as orphans.
 func (p *process) leftovers() []descendant {
 	if p.sparing {
-		p.readers = readersOf(p.tree.members(nil, nil), p.isDaemon)
+		p.readers = readersOf(p.tree.members(nil, nil), func(r descendant) bool { return p.isDaemon(r) || p.inDaemonSession(r) && !isHelper(r) })
 	}
 	members := p.tree.members(nil, p.isSpared)
 	for _, r := range members {

@@ -48,13 +48,11 @@ func (p *process) orphanedGroups(members []descendant) map[int][]descendant {
 //
 // The group's parent may have relayed the signal, and a second signal would end the cleanup. The
 // signs of that are a leader that has ended, and a process that started during the command's shutdown.
-// They do not count if the signal would have killed the group's orphans, as when runuser has signaled only their shell.
+// A daemon that has forked twice has no leader either, but it has given up the job's standard error.
 func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 	c := &p.cancellation
 	isNew, hasLeader, reacted := !c.groups[group[0].group], false, false
-	mayHaveSignal := false
 	for _, r := range group {
-		mayHaveSignal = mayHaveSignal || r.isOrphan() && !c.missed(r)
 		isNew = isNew && r.startedAfter(c.latest)
 		hasLeader = hasLeader || r.pid == r.group
 		reacted = reacted || r.startedAfter(c.earliest) && r.startedBefore(p.exitedAt)
@@ -63,9 +61,9 @@ func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 	switch {
 	case isNew, daemon && stepsRemain:
 		return cleanupDelay
-	case !mayHaveSignal:
+	case c.underSu[group[0].group] && !hasLeader && group[0].startedBefore(c.earliest):
 		return 0
-	case reacted, !daemon && !hasLeader:
+	case reacted, !hasLeader && (!daemon || group[0].writesErrorsTo(p.stderr)):
 		return shutdownDelay
 	}
 	return 0

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// preamble defines the script $idle, which prints its PID and waits, and $handler, which also handles SIGTERM. It also defines the
+// preamble defines the script $idle, which prints its PID and waits. It also defines the
 // function spin, which waits for a trap without starting a process.
-const preamble = `export idle='echo $$; exec sleep 100' handler='trap exit TERM; echo $$; while :; do :; done'; spin() { while :; do :; done; }; `
+const preamble = `export idle='echo $$; exec sleep 100'; spin() { while :; do :; done; }; `
 
 // nextProcess reads a PID.
 func nextProcess(t *testing.T, out *bufio.Reader) descendant {
@@ -81,12 +81,14 @@ func TestOrphanDelays(t *testing.T) {
 		"daemon":                   {`setsid sh -c "$idle" & wait`, false, 0},
 		"daemon beside a step":     {`trap "" TERM; sleep 100 & trap - TERM; setsid sh -c "$idle" & wait`, false, cleanupDelay},
 		"new group":                {`trap 'timeout 100 sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
-		"group lost its leader":    {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$handler" & spin`, false, shutdownDelay},
-		"session lost its leader":  {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$handler"; :' & spin`, false, shutdownDelay},
-		"step without a handler":   {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, 0},
+		"group lost its leader":    {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$idle" & spin`, false, shutdownDelay},
+		"session lost its leader":  {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, shutdownDelay},
+		"step under su":            {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, 0},
 		"daemon beside its reader": {`setsid sh -c "$idle" | (trap "" TERM; exec cat) & wait`, false, 0},
+		"daemon has forked twice":  {`echo $(setsid sh -c 'exec 2>/dev/null; sleep 100 >&2 & echo $!'); spin`, false, 0},
+		"leader has ended unseen":  {`echo $(setsid sh -c 'sleep 100 >&2 & echo $!'); spin`, false, shutdownDelay},
 		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
-			setsid sh -c 'trap exit TERM; trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
+			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, out, r := cancelled(t, x.script)

@@ -27,6 +27,7 @@ type process struct {
 	// sharedGroup is the process group from which the command was started. It also has unrelated members.
 	sharedGroup int
 	session     int                // the session from which the command was started
+	stderr      string             // identifies the standard error with which the command was started
 	exited      chan struct{}      // closed when the command has exited
 	ended       chan struct{}      // closed when its descendants have exited too
 	result      syscall.WaitStatus // set before exited is closed
@@ -61,6 +62,9 @@ func start(cmd *exec.Cmd) (*process, error) {
 	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
 		terminated: map[int]time.Time{}, interrupted: map[int]bool{}, reached: map[processID]bool{}, stepChildren: map[processID]bool{}}
 	p.session, _ = unix.Getsid(0) // cannot fail for the calling process
+	if f, ok := cmd.Stderr.(*os.File); ok {
+		p.stderr = identify(f)
+	}
 	p.adoptErr = adoptOrphans()
 	started := make(chan error)
 	go func() {

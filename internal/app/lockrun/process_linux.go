@@ -3,7 +3,6 @@ package lockrun
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -49,34 +48,6 @@ func (r descendant) signal(s syscall.Signal) error {
 		return syscall.ESRCH
 	}
 	return syscall.Kill(r.pid, s)
-}
-
-// inputPipe identifies the pipe that is the standard input of r. It returns "" if there is none, or r belongs to another user.
-func (r descendant) inputPipe() string { return pipeAt(r.descriptor(0)) }
-
-// outputPipes identifies the pipes to which r can write through the descriptors that a shell script can name.
-func (r descendant) outputPipes() (pipes []string) {
-	for fd := 1; fd <= 9; fd++ {
-		link, err := os.Lstat(r.descriptor(fd)) // The link's permissions are the descriptor's access mode.
-		if err != nil || link.Mode()&0o200 == 0 {
-			continue
-		}
-		if pipe := pipeAt(r.descriptor(fd)); pipe != "" {
-			pipes = append(pipes, pipe)
-		}
-	}
-	return pipes
-}
-
-func (r descendant) descriptor(fd int) string { return fmt.Sprintf("/proc/%d/fd/%d", r.pid, fd) }
-
-// pipeAt does not follow the link, which could block on a network file system.
-func pipeAt(link string) string {
-	target, _ := os.Readlink(link) // empty on error
-	if !strings.HasPrefix(target, "pipe:") {
-		return ""
-	}
-	return target
 }
 
 // currentMoment returns the present moment, or the zero moment if the kernel does not show it.

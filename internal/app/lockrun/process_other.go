@@ -12,8 +12,6 @@ import (
 func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: group} }
 
 func (descendant) signal(syscall.Signal) error { return nil }
-func (descendant) inputPipe() string           { return "" }
-func (descendant) outputPipes() []string       { return nil }
 
 // tree is always empty, because this platform offers no process table. On a terminal only
 // the command is stopped, and otherwise its process group.

@@ -23,7 +23,12 @@ func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("sh", "-c", script)
-	cmd.Stdout = in
+	stderr, err := os.Create(t.TempDir() + "/stderr")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stderr.Close()
+	cmd.Stdout, cmd.Stderr = in, stderr
 	cmd.SysProcAttr = attributes(group, false)
 	p, err := start(cmd)
 	in.Close()

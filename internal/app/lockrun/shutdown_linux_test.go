@@ -243,6 +243,8 @@ func TestDaemonKeepsItsReaders(t *testing.T) {
 	const daemon = `setsid sh -c 'echo $HOLDER; exec cat fifo'`
 	for name, start := range map[string]string{
 		"output of the script": `exec > >(tee -i log); ` + daemon,
+		"in a subshell":        `cd . && ` + daemon + ` | tee -i log`,
+		"named pipe":           `mkfifo out; tee -i log <out & ` + daemon + ` >out`,
 		"pipeline":             daemon + ` | tee -i log | tee -i copy`,
 	} {
 		eachMode(t, name, func(t *testing.T, terminal bool) {

@@ -141,7 +141,7 @@ func TestSupervisor(t *testing.T) {
 		"daemon detaches too late": {Term, "int@1 exit@2 end@2.51", "interrupt@1 notice@2.5 background@2.5 done@2.51"},
 		"failure spares no daemon": {Term, "steps-end@0 term@1 fail@2 end@2.5", "terminated@1 done@2.5"},
 		"closed output":            {Term, "steps-end@0 pipe@2", "done@2"},
-		"closed output, steps":     {Term, "pipe@2 end@2.75", "terminated@2.5 done@2.75"},
+		"closed output, steps":     {Term, "pipe@2 end@2.75", "notice@2.5 terminated@2.5 done@2.75"},
 		"cancelled, closed output": {Term, "steps-end@0 term@1 pipe@2 end@2.5", "terminated@1 done@2.5"},
 		"loss spares no daemon":    {Term, "term@1 exit@2 lose@2.25 steps-end@3", "terminated@1 other-groups@2.25 kill@7.25 lost@7.25"},
 		"Ctrl-C in a shutdown":     {Term, "int@1 int@9 end@10", "interrupt@1 interrupt@9 done@10"},
@@ -149,7 +149,7 @@ func TestSupervisor(t *testing.T) {
 		"late copy of SIGINT":      {Term, "crash@1 int@1.125 end@1.5", "terminated@1 interrupt@1.125 done@1.5"},
 		"second Ctrl-C":            {Term, "int@1 fail@1.125 int@1.25", "interrupt@1 background@1.125 notice@1.25 kill-leftovers@1.25 done@1.25"},
 		"second SIGTERM":           {Term, "term@1 fail@1.125 term@1.2 term@1.25 end@2", "terminated@1 other-groups@1.25 terminated@1.25 done@2"},
-		"outer loss":               {Term, "steps-end@0 outer@1 outer@1.5 term@1.5 exit@2 term@2.5 end@2.75", "other-groups@1 terminated@1.5 notice@2 terminated@2.5 done@2.75"},
+		"outer loss":               {Term, "steps-end@0 outer@1 outer@1.5 term@1.5 exit@2 term@2.5 end@2.75", "other-groups@1 terminated@1.5 terminated@2.5 done@2.75"},
 		"holder dies":              {Term, "holder-dies@2", "kill@2 done@2"},
 		"holder dies, continue":    {Continue, "holder-dies@2", "done@2"},
 	} {
@@ -178,7 +178,8 @@ func supervise(t *testing.T, onLost OnLost, terminal bool, script string) (actio
 func TestSupervisorReload(t *testing.T) {
 	for script, want := range map[string]string{
 		"hup@1 steps-end@1.5 exit@2":   "command:hangup@1 done@2",
-		"hup@0.5 exit@2 end@2.75":      "command:hangup@0.5 notice@2.5 hangup@2.5 done@2.75",
+		"hup@0.5 exit@2 end@2.75":      "command:hangup@0.5 done@2",
+		"hup@1 exit@2 end@2.75":        "command:hangup@1 notice@2.5 hangup@2.5 done@2.75",
 		"hup@1 fail@2 end@2.25":        "command:hangup@1 hangup@2 done@2.25",
 		"term@0 hup@1 exit@2 end@2.25": "terminated@0 command:hangup@1 done@2.25",
 	} {

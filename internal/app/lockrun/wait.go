@@ -28,6 +28,8 @@ const (
 type leftoverWait struct {
 	// signalsFrom is the time from which the leftovers get signals.
 	signalsFrom time.Time
+	// sparing is set if the command keeps its daemons.
+	sparing bool
 	// groupSignaled is set once endCommandGroup has run.
 	groupSignaled bool
 
@@ -46,13 +48,15 @@ func (w *supervisor) commandExited() (done bool) {
 		return false
 	}
 	exitedNormally := w.cancelled == 0 && !w.p.signaled()
-	if exitedNormally && !w.outerLost {
+	onlyReloaded := w.hangupWithheld && !w.groupCancelled && w.p.status() == 0 && time.Since(w.cancelledAt) > survivalTime
+	if (exitedNormally || onlyReloaded) && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
 	outputClosed := w.cancelled == 0 && w.p.status() == 128+int(syscall.SIGPIPE)
 	if (w.p.status() == 0 || outputClosed) && !w.outerLost {
 		w.p.spareDaemons()
+		w.wait.sparing = true
 		w.wait.signalsFrom = time.Now().Add(detachDelay)
 	}
 	return w.pollLeftovers()
@@ -93,13 +97,13 @@ func (w *supervisor) endCommandGroup() {
 	}
 }
 
-// explainSteps names the processes that a successful command loses.
+// explainSteps names the processes that a command loses although it keeps its daemons.
 func (w *supervisor) explainSteps() {
-	if w.p.status() != 0 {
+	if !w.wait.sparing {
 		return
 	}
 	if steps := w.p.leftovers(); len(steps) > 0 {
-		w.logf("the command exited with 0 after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", listed(steps))
+		w.logf("the command exited with %d after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", w.p.status(), listed(steps))
 	}
 }
 
