@@ -88,6 +88,7 @@ func parseClientSetInfo(p *command.Parser) command.Request {
 		s.info.mu.Lock()
 		*field(&s.info) = string(value)
 		s.info.mu.Unlock()
+		s.Work.Writer.SetTimeout(s.info.libraryTimeout())
 		c.W.SimpleString("OK")
 	}}
 }

@@ -64,7 +64,7 @@ func (x *execution) atLeader(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case res.Status == op.Unsupported && len(res.Value) > 0:
+	case metLock(&res):
 		x.claims, err = codec.Decode[[]op.Name](res.Value)
 		return cmp.Or(err, errNeedsTurn)
 	case res.Status != op.OK:
@@ -102,11 +102,14 @@ const recordedReplyBytes = 1 << 10
 // wroteNothing is the Int of a successful leaderRun that is router.Attempt.Unchanged.
 const wroteNothing = 1
 
+// metLock reports whether a leaderRun has ended at a pessimistic lock.
+func metLock(res *op.Result) bool { return res.Status == op.Unsupported && len(res.Value) > 0 }
+
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
 // op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
 //
 // If a pessimistic lock is the reason, Value has the transaction's claims. The client's node waits for the turn, because
-// only it can see whether the client is still there. A node of release 1.6.0 ignores Value, and waits on another path.
+// only it can see whether the client is still there.
 func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 	l.applied = len(l.job.Watches) > 0
 	until := time.Now().Add(l.c.retryTime())

@@ -147,8 +147,9 @@ func TestStalledTransactionHasNoGrace(t *testing.T) {
 func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		c := s.dial(leader)
-		for i := range 4 {
-			through, write := (leader+i/2)%3, []string{"INCR k", "EVAL return(redis.call('INCR',KEYS[1])) 1 k"}[i%2]
+		const script = "EVAL return(redis.call('INCR',KEYS[1])) 1 k"
+		for i := range 6 {
+			through, writes := (leader+i/3)%3, [][]string{{"INCR k"}, {script}, {script, script}}[i%3]
 			for leaves, want := range map[time.Duration]int{0: 1, 3 * time.Second: 0, time.Hour: 1} {
 				c.do("SET k 0")
 				time.Sleep(time.Second)
@@ -156,8 +157,27 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 				s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
 				var gone atomic.Bool
 				time.AfterFunc(leaves, func() { gone.Store(true) })
-				serveOnce(s, through, &gone, write)
-				c.want(want, "GET k")
+				serveOnce(s, through, &gone, writes...)
+				c.want(want*len(writes), "GET k")
+			}
+		}
+	})
+}
+
+func TestGraceEndsBeforeTheTimeoutOfALibrary(t *testing.T) {
+	betweenDistantSites(t, func(s *simulated, leader int) {
+		for library, want := range map[string]struct{ least, most time.Duration }{
+			"redis-py": {1500 * time.Millisecond, 5 * time.Second}, "go-redis(,go1.26)": {time.Second, 3 * time.Second}, "other": {6 * time.Second, 9 * time.Second},
+		} {
+			c := s.dial(leader)
+			c.do("CLIENT SETINFO LIB-NAME " + library)
+			time.Sleep(10 * time.Second)
+			lock := &op.PessimisticLock{Txn: clustertest.Now(s.t, s.Nodes[leader]), Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: 20_000, GraceMilli: 5000}
+			s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
+			began := time.Now()
+			c.do("INCR k")
+			if took := time.Since(began); took < want.least || took >= want.most {
+				t.Errorf("the write of %s took %v", library, took)
 			}
 		}
 	})

@@ -97,7 +97,7 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 	asked, earlier := time.Now(), u.waited
 	u.began = cmp.Or(u.began, asked)
 	for after := op.TxnID(0); ; {
-		patience := u.r.writerWait + u.grace
+		patience := u.patience(writerOf(caller))
 		u.allow(caller, patience)
 		holder, err := u.ask(ctx, after, patience-u.waited)
 		after = max(after, holder)
@@ -115,16 +115,26 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 	}
 }
 
-// clientLeft reports whether the client has disconnected during a grace. A grace can exceed the timeout of a Redis
-// library, which then sends the write again. A client that has closed its connection earlier, as a shell pipe
+// patience returns how long the writer waits in total. A grace ends while the client still has the time for two writes.
+func (u *turn) patience(w *Writer) time.Duration {
+	longest := u.r.writerWait + u.grace
+	if left, known := w.timeLeft(); known {
+		longest = min(longest, u.waited+left-2*u.r.pace.MajorityWrite())
+	}
+	return max(longest, u.r.writerWait)
+}
+
+// clientLeft reports whether the client has disconnected during a grace, of this write or of an
+// earlier one. A client that has closed its connection earlier, as a shell pipe
 // does, expects the write to take effect.
 func (u *turn) clientLeft(ctx context.Context) bool {
-	if u.attended {
-		return cpugate.ClientOf(ctx).Gone()
+	w := writerOf(ctx)
+	if u.attended && cpugate.ClientOf(ctx).Gone() {
+		w.left.Store(true)
 	}
 	inGrace := u.waited >= u.r.writerWait+turnPoll && u.grace > turnPoll
-	u.attended = inGrace && !cpugate.ClientOf(ctx).Gone()
-	return false
+	u.attended = u.attended || inGrace && !cpugate.ClientOf(ctx).Gone()
+	return w.left.Load()
 }
 
 // allow extends the request timeout, which does not cover the time for which the writer may wait.

@@ -1,0 +1,51 @@
+package router
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// Writer is what Turns knows of one client connection. A grace can exceed the timeout of the client's library, which
+// then sends its whole pipeline again. The zero value is ready for use, and is safe for concurrent use.
+type Writer struct {
+	timeout atomic.Int64 // a time.Duration, or 0 if it is unknown
+	began   atomic.Int64 // the time.Duration from writerEpoch to the start of the pipeline
+	// left is set once a write has ended with ErrWriterLeft.
+	left atomic.Bool
+}
+
+var writerEpoch = time.Now()
+
+// SetTimeout records how long the client waits for the replies to a pipeline.
+func (w *Writer) SetTimeout(d time.Duration) {
+	w.timeout.Store(int64(d))
+	w.BeginPipeline()
+}
+
+// BeginPipeline starts the client's timeout.
+func (w *Writer) BeginPipeline() {
+	if w.timeout.Load() > 0 {
+		w.began.Store(int64(time.Since(writerEpoch)))
+	}
+}
+
+// timeLeft returns the time until the client gives up.
+func (w *Writer) timeLeft() (d time.Duration, known bool) {
+	timeout := w.timeout.Load()
+	return time.Duration(w.began.Load()+timeout) - time.Since(writerEpoch), timeout > 0
+}
+
+type writerKey struct{}
+
+// WithWriter returns a context whose writes belong to w.
+func WithWriter(ctx context.Context, w *Writer) context.Context {
+	return context.WithValue(ctx, writerKey{}, w)
+}
+
+func writerOf(ctx context.Context) *Writer {
+	if w, ok := ctx.Value(writerKey{}).(*Writer); ok {
+		return w
+	}
+	return new(Writer)
+}
