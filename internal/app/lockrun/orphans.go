@@ -57,11 +57,14 @@ func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 		hasLeader = hasLeader || r.pid == r.group
 		reacted = reacted || r.startedAfter(c.earliest) && r.startedBefore(p.exitedAt)
 	}
+	mayHandle := func(r descendant) bool {
+		return r.isOrphan() && (r.survives(syscall.SIGTERM) || r.startedAfter(c.earliest))
+	}
 	daemon := p.inDaemonSession(group[0])
 	switch {
 	case isNew, daemon && stepsRemain:
 		return cleanupDelay
-	case c.underSu[group[0].group] && !hasLeader && group[0].startedBefore(c.earliest):
+	case c.underSu[group[0].group] && !hasLeader && !slices.ContainsFunc(group, mayHandle):
 		return 0
 	case reacted, !hasLeader && (!daemon || group[0].writesErrorsTo(p.stderr)):
 		return shutdownDelay

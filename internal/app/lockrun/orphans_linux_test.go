@@ -87,6 +87,8 @@ func TestOrphanDelays(t *testing.T) {
 		"daemon beside its reader": {`setsid sh -c "$idle" | (trap "" TERM; exec cat) & wait`, false, 0},
 		"daemon has forked twice":  {`echo $(setsid sh -c 'exec 2>/dev/null; sleep 100 >&2 & echo $!'); spin`, false, 0},
 		"leader has ended unseen":  {`echo $(setsid sh -c 'sleep 100 >&2 & echo $!'); spin`, false, shutdownDelay},
+		"handler under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			export step='trap exit TERM; echo $$; while :; do :; done'; setsid sh -c 'sh -c "$step"; :' & spin`, false, shutdownDelay},
 		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
 			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
 	} {

@@ -178,7 +178,6 @@ func supervise(t *testing.T, onLost OnLost, terminal bool, script string) (actio
 func TestSupervisorReload(t *testing.T) {
 	for script, want := range map[string]string{
 		"hup@1 steps-end@1.5 exit@2":   "command:hangup@1 done@2",
-		"hup@0.5 exit@2 end@2.75":      "command:hangup@0.5 done@2",
 		"hup@1 exit@2 end@2.75":        "command:hangup@1 notice@2.5 hangup@2.5 done@2.75",
 		"hup@1 fail@2 end@2.25":        "command:hangup@1 hangup@2 done@2.25",
 		"term@0 hup@1 exit@2 end@2.25": "terminated@0 command:hangup@1 done@2.25",

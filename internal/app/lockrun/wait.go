@@ -48,8 +48,7 @@ func (w *supervisor) commandExited() (done bool) {
 		return false
 	}
 	exitedNormally := w.cancelled == 0 && !w.p.signaled()
-	onlyReloaded := w.hangupWithheld && !w.groupCancelled && w.p.status() == 0 && time.Since(w.cancelledAt) > survivalTime
-	if (exitedNormally || onlyReloaded) && !w.outerLost {
+	if exitedNormally && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
