@@ -84,7 +84,7 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 func (s *Session) serve(x *execution, cmds []Request) bool {
 	x.ctx = s.Work.Context(x.ctx)
 	s.Work.BeginBatch()
-	s.Work.Writer.BeginPipeline()
+	s.Work.Writer.BeginPipeline(len(cmds))
 	s.admission.beginBatch(x)
 	defer s.admission.endBatch()
 	for i := range cmds {

@@ -115,11 +115,11 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 	}
 }
 
-// patience returns how long the writer waits in total. A grace ends while the client still has the time for two writes.
+// patience returns how long the writer waits in total. A grace ends while the client can still get its replies in time.
 func (u *turn) patience(w *Writer) time.Duration {
 	longest := u.r.writerWait + u.grace
-	if left, known := w.timeLeft(); known {
-		longest = min(longest, u.waited+left-2*u.r.pace.MajorityWrite())
+	if spare, known := w.spareTime(u.r.pace.MajorityWrite()); known {
+		longest = min(longest, u.waited+spare)
 	}
 	return max(longest, u.r.writerWait)
 }

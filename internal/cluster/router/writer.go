@@ -9,8 +9,9 @@ import (
 // Writer is what Turns knows of one client connection. A grace can exceed the timeout of the client's library, which
 // then sends its whole pipeline again. The zero value is ready for use, and is safe for concurrent use.
 type Writer struct {
-	timeout atomic.Int64 // a time.Duration, or 0 if it is unknown
-	began   atomic.Int64 // the time.Duration from writerEpoch to the start of the pipeline
+	timeout  atomic.Int64 // a time.Duration, or 0 if it is unknown
+	began    atomic.Int64 // the time.Duration from writerEpoch to the start of the pipeline
+	commands atomic.Int64 // in the pipeline
 	// left is set once a write has ended with ErrWriterLeft.
 	left atomic.Bool
 }
@@ -20,20 +21,22 @@ var writerEpoch = time.Now()
 // SetTimeout records how long the client waits for the replies to a pipeline.
 func (w *Writer) SetTimeout(d time.Duration) {
 	w.timeout.Store(int64(d))
-	w.BeginPipeline()
+	w.began.Store(int64(time.Since(writerEpoch)))
 }
 
 // BeginPipeline starts the client's timeout.
-func (w *Writer) BeginPipeline() {
+func (w *Writer) BeginPipeline(commands int) {
+	w.commands.Store(int64(commands))
 	if w.timeout.Load() > 0 {
 		w.began.Store(int64(time.Since(writerEpoch)))
 	}
 }
 
-// timeLeft returns the time until the client gives up.
-func (w *Writer) timeLeft() (d time.Duration, known bool) {
+// spareTime returns the time until the client gives up, less that of a write for each command of the pipeline and one more.
+func (w *Writer) spareTime(write time.Duration) (d time.Duration, known bool) {
 	timeout := w.timeout.Load()
-	return time.Duration(w.began.Load()+timeout) - time.Since(writerEpoch), timeout > 0
+	left := time.Duration(w.began.Load()+timeout) - time.Since(writerEpoch)
+	return left - time.Duration(w.commands.Load()+1)*write, timeout > 0
 }
 
 type writerKey struct{}
