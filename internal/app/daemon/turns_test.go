@@ -167,10 +167,11 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 func TestGraceEndsBeforeTheTimeoutOfALibrary(t *testing.T) {
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		for library, want := range map[string]struct{ least, most time.Duration }{
-			"redis-py": {1500 * time.Millisecond, 5 * time.Second}, "go-redis(,go1.26)": {time.Second, 3 * time.Second}, "other": {6 * time.Second, 9 * time.Second},
+			"redis-py": {1500 * time.Millisecond, 5 * time.Second}, "go-redis(,go1.26)": {time.Second, 3 * time.Second},
+			`""`: {time.Second, 3 * time.Second}, "other": {6 * time.Second, 9 * time.Second},
 		} {
 			c := s.dial(leader)
-			c.do("CLIENT SETINFO LIB-NAME " + library)
+			c.do("CLIENT SETINFO LIB-NAME "+library, "PING")
 			time.Sleep(10 * time.Second)
 			lock := &op.PessimisticLock{Txn: clustertest.Now(s.t, s.Nodes[leader]), Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: 20_000, GraceMilli: 5000}
 			s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})

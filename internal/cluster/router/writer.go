@@ -24,10 +24,13 @@ func (w *Writer) SetTimeout(d time.Duration) {
 	w.began.Store(int64(time.Since(writerEpoch)))
 }
 
+// HasTimeout reports whether the client's timeout is known.
+func (w *Writer) HasTimeout() bool { return w.timeout.Load() > 0 }
+
 // BeginPipeline starts the client's timeout.
 func (w *Writer) BeginPipeline(commands int) {
 	w.commands.Store(int64(commands))
-	if w.timeout.Load() > 0 {
+	if w.HasTimeout() {
 		w.began.Store(int64(time.Since(writerEpoch)))
 	}
 }
