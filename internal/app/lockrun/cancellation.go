@@ -1,6 +1,9 @@
 package lockrun
 
-import "time"
+import (
+	"syscall"
+	"time"
+)
 
 // deliveryLag is how long the holder may take to notice a signal that the job has received at the same time.
 // If it takes longer, a new daemon counts as a step, which keeps holders apart.
@@ -16,8 +19,9 @@ type cancellation struct {
 	groups map[int]bool
 	// leaders has the session leaders that had a parent in the job, by PID.
 	leaders map[int]processID
-	// underSu has the sessions that su or runuser has started. These programs signal only the leader.
-	underSu map[int]bool
+	// unsignaled has the sessions in which only the leader gets the signal: su and runuser signal only their child,
+	// and that has no handler which could relay it.
+	unsignaled map[int]bool
 }
 
 // begin records the signal of e, which the job has received or is about to.
@@ -35,7 +39,7 @@ func (c *cancellation) begin(e event) {
 // observe records the groups and sessions of the members that are older than the signal.
 func (c *cancellation) observe(members []descendant) {
 	if c.groups == nil {
-		c.groups, c.leaders, c.underSu = map[int]bool{}, map[int]processID{}, map[int]bool{}
+		c.groups, c.leaders, c.unsignaled = map[int]bool{}, map[int]processID{}, map[int]bool{}
 	}
 	names := map[int]string{}
 	for _, r := range members {
@@ -46,7 +50,10 @@ func (c *cancellation) observe(members []descendant) {
 		c.groups[r.group] = true
 		if r.pid == r.session && !r.isOrphan() {
 			c.leaders[r.pid] = r.id()
-			c.underSu[r.pid] = names[r.parent] == "su" || names[r.parent] == "runuser"
+			underSu := names[r.parent] == "su" || names[r.parent] == "runuser"
+			// After its EXIT trap, bash resets the handler of SIGTERM but not that of SIGHUP.
+			mayRelay := r.caught.has(syscall.SIGTERM) || r.caught.has(syscall.SIGHUP)
+			c.unsignaled[r.pid] = underSu && !mayRelay
 		}
 	}
 }

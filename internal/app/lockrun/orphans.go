@@ -57,17 +57,11 @@ func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 		hasLeader = hasLeader || r.pid == r.group
 		reacted = reacted || r.startedAfter(c.earliest) && r.startedBefore(p.exitedAt)
 	}
-	// Node.js and Java always have a handler, so a handler alone does not show a cleanup.
-	handles := func(r descendant) bool {
-		return r.isOrphan() && (r.survives(syscall.SIGTERM) || r.startedAfter(c.earliest))
-	}
-	forked := func(r descendant) bool { return r.startedAfter(c.earliest) }
-	cleansUp := slices.ContainsFunc(group, handles) && slices.ContainsFunc(group, forked)
 	daemon := p.inDaemonSession(group[0])
 	switch {
 	case isNew, daemon && stepsRemain:
 		return cleanupDelay
-	case c.underSu[group[0].group] && !hasLeader && !cleansUp:
+	case c.unsignaled[group[0].group] && !hasLeader:
 		return 0
 	case reacted, !hasLeader && (!daemon || group[0].writesErrorsTo(p.stderr)):
 		return shutdownDelay

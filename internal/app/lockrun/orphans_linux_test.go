@@ -89,8 +89,8 @@ func TestOrphanDelays(t *testing.T) {
 		"leader has ended unseen":  {`echo $(setsid sh -c 'sleep 100 >&2 & echo $!'); spin`, false, shutdownDelay},
 		"handler under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
 			export step='trap exit TERM; echo $$; while :; do :; done'; setsid sh -c 'sh -c "$step"; :' & spin`, false, 0},
-		"cleanup under su": {`printf su >/proc/$$/comm; trap 'kill -TERM -$!; wait; exit 1' TERM
-			export step='clean() { sh -c "$idle"; exit; }; trap clean TERM; echo $$; while :; do :; done'; setsid sh -c 'sh -c "$step"; :' & spin`, true, shutdownDelay},
+		"trap under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			setsid sh -c 'trap exit TERM; sh -c "$idle" & wait' & spin`, false, shutdownDelay},
 		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
 			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
 	} {
