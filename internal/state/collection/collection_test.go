@@ -180,6 +180,7 @@ func FuzzCorruptRecord(f *testing.F) {
 	for i := range 300 {
 		f.Add(uint16(i%7*i), uint16(i*i), byte(i))
 	}
+	f.Add(uint16(0), uint16(22), byte(51)) // two items with different counts refer to one page
 	f.Fuzz(func(t *testing.T, row, offset uint16, to byte) {
 		v := newView()
 		v.rows = maps.Clone(m.v.rows)

@@ -52,12 +52,17 @@ func (p path) atEdges() (first, last bool) {
 func (t *tree) seekRank(rank int) path {
 	t.pages.spend(seekWork)
 	p, n := make(path, 0, int(t.root.height)+1), t.root
+	exists := rank < t.count
 	for n.height > 0 {
 		i := 0
 		for ; i < len(n.items)-1 && rank >= n.items[i].count(); i++ {
 			rank -= n.items[i].count()
 		}
 		p, n = append(p, place{n, i}), t.pages.child(n, i)
+	}
+	// The pager compares a page's count only with the first item that refers to the page.
+	if exists && rank >= len(n.items) {
+		t.pages.damaged(0, "counts more elements than its pages have")
 	}
 	return append(p, place{n, rank})
 }
