@@ -9,7 +9,7 @@ type reader struct {
 	// reads view, and once the batch has ended.
 	own  *writeSet
 	view view
-	// ended is the error of all reads if the reader could not start or its batch has ended.
+	// ended is the error of all reads if the reader could not start or has ended.
 	ended error
 }
 

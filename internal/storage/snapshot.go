@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -27,16 +28,18 @@ func (s *Store) Snapshot() *Snapshot {
 	return v
 }
 
-// Close releases the snapshot.
-func (v *Snapshot) Close() {
-	if v.view.base != nil {
-		v.once.Do(v.release)
-	}
-}
+// Close releases the snapshot. A closed snapshot refers to none of the store's buffers, and its reads fail.
+func (v *Snapshot) Close() { v.once.Do(v.release) }
+
+var errReleased = errors.New("storage: the snapshot is already closed")
 
 func (v *Snapshot) release() {
+	if v.ended != nil {
+		return
+	}
 	if it := v.idle.Swap(nil); it != nil {
 		it.Close()
 	}
 	v.s.releaseView(v.view)
+	v.view, v.ended = view{}, errReleased
 }
