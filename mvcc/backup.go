@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -23,7 +24,7 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 			lo = next
 		}
 	}
-	return scanCurrent(a.r, lo, hi, stop, func(n op.Name, current stored) (bool, error) {
+	return scanCurrent(a.r, lo, hi, min(cmp.Or(since, a.Now()), a.Now()), stop, func(n op.Name, current stored) (bool, error) {
 		s, err := a.selectVersion(n, current)
 		if err != nil {
 			return false, err

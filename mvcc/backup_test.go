@@ -2,9 +2,12 @@ package mvcc_test
 
 import (
 	"fmt"
+	"maps"
+	"strings"
 	"testing"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
@@ -90,4 +93,53 @@ func TestImportNeverLowersRevision(t *testing.T) {
 		f.check(err)
 		f.equal(fmt.Sprint(c), text(got, false), c.want)
 	}
+}
+
+// scanCounter counts the scans that start on a reader.
+type scanCounter struct {
+	mvcc.Reader
+	scans int
+}
+
+func (c *scanCounter) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
+	c.scans++
+	return c.Reader.Scan(lo, hi, reverse, keysOnly, fn)
+}
+
+func (c *scanCounter) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
+	c.scans++
+	return c.Reader.WalkLive(lo, hi, at, fn)
+}
+
+// The bits of a key's number say at which times it was written, so the export passes keys with and without a history.
+func TestExportVersionsSharesItsScans(t *testing.T) {
+	const tags, keys, since = 10, 320, 2
+	f, want := newFixture(t), map[string]bool{}
+	for ts := op.Timestamp(1); ts <= 5; ts++ {
+		var writes []string
+		for i := range keys {
+			if name := fmt.Sprintf("{%d}%d", i/32, i); i>>(ts-1)&1 == 1 {
+				writes = append(writes, name+"=v")
+				if ts > since {
+					want[fmt.Sprint(name, "@", ts)] = true
+				}
+			}
+		}
+		f.write(ts, strings.Join(writes, " "))
+	}
+	f.read(func(r mvcc.Reader, _ *collector) error {
+		counter, got := &scanCounter{Reader: r}, map[string]bool{}
+		o := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: since}}
+		err := mvcc.NewAt(counter, 9).ExportVersions(o, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {
+			got[fmt.Sprint(string(n.Key), "@", rec.TS)] = true
+			return true, nil
+		})
+		if err != nil {
+			return err
+		}
+		if !maps.Equal(got, want) || counter.scans > tags+1 {
+			t.Errorf("%d scans have exported %d versions, want %d", counter.scans, len(got), len(want))
+		}
+		return nil
+	})
 }

@@ -22,23 +22,25 @@ func (a *At) ExportVersions(o *op.ExportVersions, stop func(next op.Name) bool,
 			lo = resume
 		}
 	}
-	return scanCurrent(a.r, lo, hi, stop, func(n op.Name, current stored) (bool, error) {
+	history := &historyCursor{r: a.r}
+	defer history.close()
+	return scanCurrent(a.r, lo, hi, o.Since, stop, func(n op.Name, current stored) (bool, error) {
 		visit := func(r Record, lost bool) (bool, error) { return fn(n, r, lost) }
 		if n.Equal(o.After) {
-			return a.visitRest(n, current, o.Since, min(o.Below-1, a.at), visit)
+			return a.visitRest(history, n, current, o.Since, min(o.Below-1, a.at), visit)
 		}
-		return a.visitSince(n, current, o.Since, visit)
+		return a.visitSince(history, n, current, o.Since, visit)
 	})
 }
 
 // visitSince calls fn for the versions of a name after since, given its current record.
-func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
+func (a *At) visitSince(history *historyCursor, n op.Name, current stored, since op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
 	newest, err := a.selectVersion(n, current)
 	if err != nil {
 		return false, err
 	}
 	if newest.flushedBy(a.at) {
-		return a.visitRest(n, current, since, a.at, fn)
+		return a.visitRest(history, n, current, since, a.at, fn)
 	}
 	if newest.TS <= since {
 		return true, nil
@@ -50,12 +52,12 @@ func (a *At) visitSince(n op.Name, current stored, since op.Timestamp, fn func(R
 	if err != nil || !more {
 		return false, err
 	}
-	return a.visitRest(n, current, since, min(newest.TS-1, a.at), fn)
+	return a.visitRest(history, n, current, since, min(newest.TS-1, a.at), fn)
 }
 
 // visitRest calls fn for the versions and flushes of a name in (since, upTo], newest first. A flush is
 // recorded in the version that it hides, so the scan includes the newest version at or below since.
-func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
+func (a *At) visitRest(history *historyCursor, n op.Name, current stored, since, upTo op.Timestamp, fn func(Record, bool) (bool, error)) (more bool, err error) {
 	more = true
 	visit := func(s stored) (next bool, err error) {
 		if since < s.flushedAt && s.flushedAt <= upTo {
@@ -74,6 +76,6 @@ func (a *At) visitRest(n op.Name, current stored, since, upTo op.Timestamp, fn f
 			return more, err
 		}
 	}
-	err = scanHistory(a.r, n, upTo, visit)
+	err = history.scan(n, upTo, visit)
 	return more, err
 }

@@ -19,15 +19,16 @@ func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(n op.Name, va
 	})
 }
 
-// scanCurrent calls fn for the current records in [lo, hi), including all tombstones. It calls stop
+// scanCurrent calls fn for the current records in [lo, hi). It may omit the tombstones at or below a timestamp. It calls stop
 // before each name and ends if stop returns true.
-func scanCurrent(r Reader, lo, hi []byte, stop func(next op.Name) bool, fn func(op.Name, stored) (more bool, err error)) error {
-	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+func scanCurrent(r Reader, lo, hi []byte, at op.Timestamp, stop func(next op.Name) bool, fn func(op.Name, stored) (more bool, err error)) error {
+	return r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		n, s, err := decodeCurrent(key, value)
 		if err != nil || stop(n) {
-			return false, err
+			return storage.Visit{Stop: true}, err
 		}
-		return fn(n, s)
+		more, err := fn(n, s)
+		return visitOf(value, nil, more), err
 	})
 }
 
