@@ -22,6 +22,10 @@ const (
 	reportInterval    = time.Minute
 	reportSlowdown    = 10
 	reportPauseFactor = 10
+	// It also waits until the log has taken reportRowBytes for each row that the last scan has read, but at most for
+	// reportIntervalMax. The scans then cost in proportion to the writes, and not to the history.
+	reportRowBytes    = 16
+	reportIntervalMax = time.Hour
 	// unflushedBytes stands for the data in memtables, which the size of the tables lacks.
 	unflushedBytes = 256 << 20
 	// ageRatio is the ratio between the bounds of a bucket of ageHistogram.
@@ -34,6 +38,8 @@ type historyLimit struct {
 	bytes    atomic.Int64  // The size of the history at the last measurement.
 	excess   atomic.Int64  // The bytes above the limit that the safe point could not give up.
 	advances atomic.Uint64 // How often this node has raised the safe point early.
+	// ages is the last measurement. It belongs to the limitHistory goroutine.
+	ages ageHistogram
 }
 
 // limitHistory measures the history and enforces its limit, unless the node has been idle since the
@@ -44,19 +50,21 @@ func (c *Collector) limitHistory(ctx context.Context) {
 	}
 	var measured bool
 	var written uint64 // The bytes written to the log at the last measurement.
-	var nextReport time.Time
+	var nextReport, latestReport time.Time
 	for wait := measureInterval; clock.Pause(ctx, wait); {
 		if !c.deps.Joined() {
 			continue
 		}
+		now := c.deps.Log.Stats().Bytes
 		urgent := c.mayExceedLimit()
 		if !urgent {
 			c.limit.excess.Store(0)
-			if time.Now().Before(nextReport) {
+			c.limit.bytes.Store(c.limit.ages.bytesAfter(c.history.local().Safe))
+			fewWrites := now-written < reportRowBytes*c.limit.ages.rows && time.Now().Before(latestReport)
+			if fewWrites || time.Now().Before(nextReport) {
 				continue
 			}
 		}
-		now := c.deps.Log.Stats().Bytes
 		if measured && now-written < idleBytes && c.limit.excess.Load() == 0 {
 			continue
 		}
@@ -69,6 +77,7 @@ func (c *Collector) limitHistory(ctx context.Context) {
 		if urgent && c.mayExceedLimit() { // Otherwise it was slowed.
 			wait = max(wait, measurePauseFactor*time.Since(began))
 		}
+		latestReport = time.Now().Add(reportIntervalMax)
 		nextReport = time.Now().Add(max(reportInterval, reportPauseFactor*time.Since(began)))
 	}
 }
@@ -86,6 +95,7 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.limit.ages = *ages
 	limit := c.cfg.HistoryBytesMax
 	safe := c.history.local().Safe
 	found := ages.bytesAfter(safe)
@@ -156,6 +166,7 @@ func (c *Collector) measureHistory(ctx context.Context) (*ageHistogram, error) {
 type ageHistogram struct {
 	now     op.Timestamp
 	buckets []int64
+	rows    uint64 // the calls of add
 }
 
 func (h *ageHistogram) add(replaced op.Timestamp, bytes int64) {
@@ -165,6 +176,7 @@ func (h *ageHistogram) add(replaced op.Timestamp, bytes int64) {
 		h.buckets = append(h.buckets, 0)
 	}
 	h.buckets[i] += bytes
+	h.rows++
 }
 
 // newest returns the timestamp at the young end of bucket i.
