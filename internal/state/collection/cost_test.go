@@ -122,7 +122,7 @@ func queueBytes(t *testing.T, kind op.Type, backlog int, push func(c *base, i in
 	return (v.work.writtenBytes + recordBytes*v.work.writes) / jobs
 }
 
-// The figures in docs/operations/sizing.md come from this test.
+// The figures for long queues in docs/operations/sizing.md come from this test.
 func TestBytesPerJob(t *testing.T) {
 	job := long(200)
 	rpush := func(c *base, _ int) { (&List{c}).Insert(c.Len(), job) }
