@@ -25,7 +25,7 @@ func trends() (all []trend) {
 			trend{fmt.Sprintf("node %d mean memory (MiB)", i), meanMiB(func(s *sample) int64 { return s.memory[i] }), 1.1, 8},
 			trend{fmt.Sprintf("node %d mean disk use (MiB)", i), meanMiB(func(s *sample) int64 { return s.disk[i] }), 1.1, 32})
 	}
-	for c, name := range classNames {
+	for c, name := range classNames[:classCheck] {
 		all = append(all, trend{name + " median latency (ms)", latencyMilli(class(c), 0.5), 1.5, 2})
 		if class(c) != classLarge { // There are too few large commands for a 99th percentile.
 			all = append(all, trend{name + " p99 latency (ms)", latencyMilli(class(c), 0.99), 2, 50})

@@ -33,14 +33,15 @@ type load struct {
 func startLoad(ctx context.Context, addrs []string, rate int) *load {
 	l := &load{}
 	ctx, l.cancel = context.WithCancel(ctx)
-	// A round of each of the four small workloads makes 12 commands.
-	small := 12 * time.Second / time.Duration(rate)
+	// A round of each of the five small workloads makes 19 commands.
+	small := 19 * time.Second / time.Duration(rate)
 	for i, w := range []struct {
 		interval time.Duration
 		round    func(c *client, n int)
 	}{
-		{small, overwrite}, {small, queue}, {small, lock}, {small, expire},
-		{mediumInterval, medium}, {largeInterval, large}, {time.Second, scan}, {time.Second, feed()},
+		{small, overwrite}, {small, queue}, {small, lock}, {small, expire}, {small, order},
+		{mediumInterval, medium}, {largeInterval, large}, {time.Second, keepPermits}, {time.Second, scan}, {time.Second, feed()},
+		{checkInterval, check}, {backupInterval, backup()}, {leaderInterval, moveLeader}, {splitInterval, splitAndMerge()},
 	} {
 		c := &client{load: l, addr: addrs[i%len(addrs)]}
 		l.running.Go(func() {
@@ -103,7 +104,6 @@ func (c *client) send(args []string) (_ *wire.Reply, err error) {
 func (c *client) do(cl class, args ...string) *wire.Reply {
 	start := time.Now()
 	r, err := c.send(args)
-	took := time.Since(start)
 	switch {
 	case err != nil || transient(r.Err()):
 		c.disconnect()
@@ -111,7 +111,7 @@ func (c *client) do(cl class, args ...string) *wire.Reply {
 	case r.Err() != "":
 		c.wrong("%s %s returned %q", args[0], args[1], r.Err())
 	default:
-		c.load.record(func(e *commands) { e.latencies[cl] = append(e.latencies[cl], took) })
+		c.succeeded(cl, start)
 		return r
 	}
 	return nil
@@ -159,6 +159,24 @@ func lock(c *client, n int) {
 	}
 	c.do(classWrite, "UNLOCK", name, "soak")
 	c.do(classWrite, "SEQNEXT", "ids")
+}
+
+// order uses a new owner of a semaphore, a new lease, and new keys that are mostly in different partitions.
+func order(c *client, _ int) {
+	id := fmt.Sprintf("%016x", rand.Uint64())
+	c.do(classWrite, "LOCK", "workers", id, "60000", "PERMITS", "1000")
+	c.do(classWrite, "MSET", "order/"+id, "paid", "invoice/"+id, "sent")
+	c.do(classWrite, "DEL", "order/"+id, "invoice/"+id)
+	if lease := c.do(classWrite, "LEASE", "GRANT", "60000"); lease != nil {
+		c.do(classWrite, "KSET", "worker/"+id, "busy", "LEASE", lease.Text)
+		c.do(classWrite, "LEASE", "REVOKE", lease.Text)
+	}
+	c.do(classWrite, "UNLOCK", "workers", id)
+}
+
+// keepPermits holds enough permits for the semaphore to use holder records.
+func keepPermits(c *client, n int) {
+	c.do(classWrite, "LOCK", "workers", fmt.Sprint("steady/", n%100), "600000", "PERMITS", "1000")
 }
 
 func expire(c *client, n int) {

@@ -18,6 +18,7 @@ import (
 
 const (
 	nodes       = 3
+	partitions  = 6
 	memoryBytes = 256 << 20
 	// retention is the shortest history retention that a node accepts.
 	retention = 10 * time.Minute
@@ -79,6 +80,7 @@ func run(ctx context.Context, o options) (samples []sample, err error) {
 		Args: []string{
 			"--memory-bytes-max", fmt.Sprint(memoryBytes),
 			"--history-retention-ms", fmt.Sprint(retention.Milliseconds()),
+			"--partitions", fmt.Sprint(partitions),
 		},
 	})
 	if err != nil {

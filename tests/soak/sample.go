@@ -19,10 +19,15 @@ const (
 	classRead
 	classScan
 	classLarge
+	// The remaining classes are periodic jobs.
+	classCheck
+	classBackup
+	classLeader
+	classSplit
 	classes
 )
 
-var classNames = [classes]string{"write", "read", "scan", "large"}
+var classNames = [classes]string{"write", "read", "scan", "large", "check", "backup", "leader", "split"}
 
 // commands describes the commands that ended during one interval.
 type commands struct {
@@ -70,7 +75,7 @@ func (s *sample) String() string {
 		return bytes
 	}
 	line := fmt.Sprintf("%6.0f s  memory %v MiB  disk %v MiB  failed %d", s.at.Seconds(), mib(s.memory), mib(s.disk), s.failed)
-	for c, all := range s.latencies {
+	for c, all := range s.latencies[:classCheck] {
 		line += fmt.Sprintf("  %s %d at %.1f ms", classNames[c], len(all), quantile(all, 0.5).Seconds()*1000)
 	}
 	return line
