@@ -257,7 +257,7 @@ func deletedVersion(r Reader, n op.Name, cur *stored) (was stored, ok bool, err 
 // Intents calls fn for the intents of a space, starting at a position.
 func Intents(r Reader, sp op.Space, from op.Position, fn func(op.Intent) (more bool, err error)) error {
 	lo, hi := storage.Bounds(storage.KindIntent, sp, from, op.Position{})
-	return r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+	return storage.ScanLive(r, lo, hi, func(key, value []byte) (bool, error) {
 		n, err := storage.ParseIntent(key)
 		if err != nil {
 			return false, err

@@ -142,7 +142,7 @@ func DeleteOldRecords(w mvcc.Writer, o *op.DeleteOldRecords) (op.Result, error) 
 	var old [][]byte
 	res := op.Result{Done: true}
 	lo, hi := storage.AppendRecord(nil, o.Primary, 0), storage.AppendRecord(nil, o.Primary, o.Before)
-	err := b.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+	err := storage.ScanLive(b, lo, hi, func(key, value []byte) (bool, error) {
 		state, err := Decode(value)
 		if err != nil || !Retained(o.Primary, &state) {
 			return err == nil, err

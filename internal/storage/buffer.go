@@ -9,6 +9,7 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/storage/history"
+	"kahuna/internal/storage/liveindex"
 )
 
 // writeBuffer holds the commits that are not in Badger yet. Commits go to the active table. When
@@ -25,6 +26,7 @@ import (
 type writeBuffer struct {
 	*engine
 	dead    *DeadSpans
+	live    *liveKeys
 	history *historyFiles
 
 	mu           sync.RWMutex
@@ -52,6 +54,7 @@ type view struct {
 	runs []run // newest first
 	base *base
 	dead deadList
+	live liveindex.View
 	// files holds the filed versions that are not in runs. floors applies to both.
 	files  *history.Set
 	floors history.Floors
@@ -88,12 +91,19 @@ func (p *writeBuffer) adopt(txn *badger.Txn) {
 	}
 }
 
+// flushedVersion returns a Badger version that covers all completed flushes.
+func (p *writeBuffer) flushedVersion() uint64 {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.base.txn.ReadTs()
+}
+
 // newView returns a view of everything committed so far.
 func (p *writeBuffer) newView() view {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sortTails()
-	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current(), files: p.files, floors: p.floors}
+	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current(), live: p.live.index.View(), files: p.files, floors: p.floors}
 	if p.frozen != nil {
 		v.runs = slices.Concat(v.runs, p.frozen.runs)
 	}
@@ -182,6 +192,7 @@ func (p *writeBuffer) commit(own *writeSet) error {
 		p.changeFiles(own.files)
 	}
 	p.dead.committing(writes)
+	p.live.committing(writes)
 	p.active.put(writes)
 	if p.active.shouldFlush(p.limits) {
 		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted

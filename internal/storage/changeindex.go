@@ -127,7 +127,7 @@ func (x *ChangeIndex) Trim(below op.Timestamp) (freed int64, err error) {
 	for i, sp := range changeSpaces {
 		rows, reached := 0, below
 		lo, hi := appendChangeHead(nil, sp, x.trimmed[i]), appendChangeHead(nil, sp, below)
-		err := b.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+		err := ScanLive(b, lo, hi, func(key, value []byte) (bool, error) {
 			rows++
 			if rows > trimRowsMax {
 				reached = ChangeTime(key)

@@ -54,9 +54,11 @@ func (c *checkpointer) run(capture func()) error {
 	if capture != nil {
 		capture()
 	}
+	live := c.buffer.live.capture()
 	if err := c.buffer.flush(); err != nil {
 		return err
 	}
+	flushed := c.buffer.flushedVersion()
 	// Read most of the logs while flushes continue, so that capture blocks them only briefly.
 	if _, err := c.readMems(false); err != nil {
 		return err
@@ -85,7 +87,11 @@ func (c *checkpointer) run(capture func()) error {
 		err = writeCheckpoint(c.dir, &checkpoint{boot: c.boot, manifest: size, mems: extents})
 		return !lacksSpace(err)
 	})
-	return cmp.Or(stopped, err)
+	if err := cmp.Or(stopped, err); err != nil {
+		return err
+	}
+	c.buffer.live.checkpointed(live, flushed)
+	return nil
 }
 
 // capture returns the lengths of the memtable logs and of MANIFEST at one moment between Badger

@@ -27,7 +27,7 @@ const deadFileFormat = 1
 func (l deadList) encode(version uint64) []byte {
 	b := codec.AppendUint(nil, deadFileFormat, version)
 	for _, s := range l {
-		if s.broken {
+		if s.broken || !hasTombstones(s.lo) { // Release 1.6.0 would keep the other spans without adding their holes.
 			continue
 		}
 		b = codec.AppendBytes(codec.AppendBytes(b, s.lo), s.hi)
@@ -36,16 +36,25 @@ func (l deadList) encode(version uint64) []byte {
 			b = codec.AppendBytes(b, key)
 		}
 	}
+	return appendChecksum(b)
+}
+
+func appendChecksum(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeDeadList returns nil if the content is damaged or belongs to another version.
-func decodeDeadList(b []byte, version uint64) (l deadList) {
+// cutChecksum returns the argument of appendChecksum, or nil if b is damaged.
+func cutChecksum(b []byte) []byte {
 	end := len(b) - crc32.Size
 	if end < 0 || binary.LittleEndian.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) {
 		return nil
 	}
-	d := codec.NewDecoder(b[:end])
+	return b[:end]
+}
+
+// decodeDeadList returns nil if the content is damaged or belongs to another version.
+func decodeDeadList(b []byte, version uint64) (l deadList) {
+	d := codec.NewDecoder(cutChecksum(b))
 	if d.Uint() != deadFileFormat || d.Uint() != version {
 		return nil
 	}

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"math"
 
 	"kahuna/internal/op"
 )
@@ -32,16 +33,21 @@ type Learning struct {
 	Afresh bool
 }
 
+// Learned counts the rows of a pass that the next pass must read again.
+type Learned struct {
+	Live      int64
+	Uncovered int64 // dead rows outside spans
+}
+
 // Learn reads a few thousand rows at the start of a range and records the spans among them. The
-// range must lie within the current records or the name index. Learn returns the key at which to
-// continue, or nil at the end, and the number of dead rows that it could not cover. Only one
-// goroutine may call it.
-func (d *DeadSpans) Learn(l Learning) (next []byte, uncovered int, err error) {
+// range must lie within one kind that has dead spans. Learn returns the key at which to
+// continue, or nil at the end. Only one goroutine may call it.
+func (d *DeadSpans) Learn(l Learning) (next []byte, rows Learned, err error) {
 	pass := d.beginPass(l)
 	snap := d.store.Snapshot()
 	defer snap.Close()
 	next, err = pass.read(snap)
-	return next, d.endPass(pass, next, err == nil), err
+	return next, Learned{Live: pass.live, Uncovered: int64(d.endPass(pass, next, err == nil))}, err
 }
 
 // learnPass is the state of one call of Learn.
@@ -49,6 +55,7 @@ type learnPass struct {
 	Learning
 	rowsMax float64
 	visited int
+	live    int64
 	// unprobed is the number of entries of the name index that are still assumed to be live.
 	unprobed int
 
@@ -72,6 +79,9 @@ func (d *DeadSpans) beginPass(l Learning) *learnPass {
 	d.learning = &learnPass{
 		Learning: l, rowsMax: max(deadRowsCut, d.rows/deadSpansWanted),
 		open: &deadSpan{lo: bytes.Clone(l.Lo)}, chained: true,
+	}
+	if !hasTombstones(l.Lo) { // These rows are ordered by time, so their spans rarely get holes.
+		d.learning.rowsMax = math.Inf(1)
 	}
 	return d.learning
 }
@@ -106,6 +116,7 @@ func (s *learnPass) read(snap *Snapshot) (next []byte, err error) {
 			s.add(key, after, 1, at)
 		} else {
 			s.visited++
+			s.live++
 			s.endRun()
 		}
 		return nil, true, err
@@ -119,8 +130,8 @@ func (s *learnPass) read(snap *Snapshot) (next []byte, err error) {
 
 // classify reports whether a row belongs to a deleted name, and the timestamp of the deletion.
 func (s *learnPass) classify(snap *Snapshot, key, value []byte, marker bool) (at op.Timestamp, dead bool, err error) {
-	if marker {
-		return 0, true, nil
+	if marker || !hasTombstones(key) {
+		return 0, marker, nil
 	}
 	if Kind(key[0]) == KindName {
 		if s.unprobed > 0 {

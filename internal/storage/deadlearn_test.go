@@ -133,7 +133,7 @@ func TestHolesAreBounded(t *testing.T) {
 
 // The file of dead spans is only a cache, so anything unexpected in it is ignored.
 func TestUnreadableDeadSpansAreIgnored(t *testing.T) {
-	whole := deadList{{lo: []byte("a"), hi: []byte("b"), holes: [][]byte{[]byte("aa")}}}.encode(7)
+	whole := deadList{{lo: []byte("d"), hi: []byte("e"), holes: [][]byte{[]byte("da")}}}.encode(7)
 	body := whole[:len(whole)-crc32.Size]
 	withChecksum := func(b []byte) []byte {
 		return binary.LittleEndian.AppendUint32(slices.Clone(b), crc32.Checksum(b, castagnoli))

@@ -15,7 +15,7 @@ import (
 // A deleted name keeps its current record, a tombstone, until MVCC GC removes it, and then leaves a
 // Badger delete marker until a compaction removes that. A scan would step over both. DeadSpans
 // remembers the key ranges that hold nothing else, so that WalkLive can seek past them. It covers
-// current records and the name index, is kept in memory, and never changes a result.
+// the kinds in hasDeadSpans, is kept in memory, and never changes a result.
 //
 // Invariant: every key that the store holds in a span of the current list is a hole of that span,
 // or belongs to a tombstone that has no intent and is not newer than the span's timestamp.
@@ -164,7 +164,7 @@ type DeadSpans struct {
 	// wanted receives the ranges in which scans have stepped over many deleted names.
 	wanted chan KeyRange
 	// deletions counts the deletions in each space, and deleted signals every deletionsSignalled.
-	deletions [op.SpaceSeq + 1]atomic.Int64
+	deletions [op.SpaceAttach + 1]atomic.Int64
 	deleted   chan struct{}
 
 	mu        sync.Mutex
@@ -193,14 +193,14 @@ func (d *DeadSpans) Wanted() <-chan KeyRange { return d.wanted }
 // Deleted is signalled whenever CountDeletion has counted about a thousand more deletions.
 func (d *DeadSpans) Deleted() <-chan struct{} { return d.deleted }
 
-// CountDeletion counts a committed tombstone. Only keys, locks and sequences count.
+// CountDeletion counts a committed tombstone.
 func (d *DeadSpans) CountDeletion(sp op.Space) {
 	if int(sp) < len(d.deletions) && d.deletions[sp].Add(1)%deletionsSignalled == 0 {
 		notify.Send(d.deleted)
 	}
 }
 
-// Deletions returns the count of CountDeletion for keys, locks or sequences.
+// Deletions returns the count of CountDeletion for a space.
 func (d *DeadSpans) Deletions(sp op.Space) int64 { return d.deletions[sp].Load() }
 
 func (d *DeadSpans) current() deadList {
@@ -251,5 +251,10 @@ func (d *DeadSpans) set(key []byte) {
 
 // hasDeadSpans reports whether DeadSpans covers the kind of a key.
 func hasDeadSpans(key []byte) bool {
+	return hasTombstones(key) || len(key) > 0 && (Kind(key[0]) == KindExpiry || Kind(key[0]) == KindChange || Kind(key[0]) == KindMeta)
+}
+
+// hasTombstones reports whether a row of a key's kind can belong to a deleted name. In other kinds, only delete markers are dead.
+func hasTombstones(key []byte) bool {
 	return len(key) > 0 && (Kind(key[0]) == KindCurrent || Kind(key[0]) == KindName)
 }

@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"sync/atomic"
 
 	badger "github.com/dgraph-io/badger/v4"
 
@@ -28,6 +29,8 @@ type engine struct {
 	commits chanMutex
 	// ended is closed when Close begins.
 	ended chan struct{}
+	// rowsScanned is the result of Store.RowsScanned.
+	rowsScanned atomic.Uint64
 }
 
 // begin admits a read. If it returns nil, the caller must call end.
@@ -91,8 +94,7 @@ func (e *engine) getBase(b *base, key []byte) (value []byte, ok bool, err error)
 type span struct {
 	lo, hi            []byte
 	reverse, keysOnly bool
-	// markers makes a forward scan return delete markers too. Badger would otherwise step over any
-	// number of them within one call, also beyond hi.
+	// markers makes a forward scan return delete markers too.
 	markers bool
 	// legacy includes the keys of legacy names; see isLegacy.
 	legacy bool
@@ -137,7 +139,10 @@ func (e *engine) walkRows(v view, p span, fn rowFunc) (err error) {
 	if err != nil {
 		return e.fatal.raise(err)
 	}
-	defer m.close()
+	defer func() {
+		e.rowsScanned.Add(m.rows)
+		m.close()
+	}()
 	for m.next() {
 		if !p.legacy && isLegacy(m.key) {
 			continue

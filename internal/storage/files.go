@@ -20,6 +20,7 @@ const (
 	checkpointFile = "CHECKPOINT"
 	damagedFile    = "DAMAGED"
 	deadSpansFile  = "DEAD-SPANS"
+	liveIndexFile  = "LIVE-INDEX"
 	lockFile       = "STORE-LOCK"
 )
 

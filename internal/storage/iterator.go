@@ -17,6 +17,7 @@ type mergeIterator struct {
 	cursors []cursor
 	files   *fileCursor // nil if the span does not include them
 	moved   bool        // the Badger iterator is still on the key returned last
+	rows    uint64      // visited so far
 
 	key, value []byte
 	marker     bool   // key is deleted; see span.markers
@@ -27,7 +28,8 @@ type mergeIterator struct {
 
 func newMergeIterator(db *badgerx.Reader, v view, p span) (*mergeIterator, error) {
 	// PrefetchValues would start a goroutine per value, and gain nothing because values are inline.
-	options := badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: p.markers}
+	// Without AllVersions, Badger would step over any number of delete markers within one call, also beyond the span.
+	options := badger.IteratorOptions{Reverse: p.reverse, Prefix: p.prefix(), AllVersions: !p.reverse}
 	it, err := db.NewIterator(v.base.txn, options, p.lo, p.hi)
 	if err != nil {
 		return nil, err
@@ -82,11 +84,16 @@ func (m *mergeIterator) next() bool {
 			return false
 		}
 		order := m.compare(stored, w)
-		if order < 0 {
-			return m.takeStored()
-		}
-		if w == nil {
+		if !stored && w == nil {
 			return false
+		}
+		m.rows++
+		if order < 0 {
+			if m.span.markers || !m.it.Item().IsDeletedOrExpired() {
+				return m.takeStored()
+			}
+			m.moved = true
+			continue
 		}
 		m.pass(w.key)
 		m.moved = order == 0 // the write shadows the stored key
@@ -115,7 +122,7 @@ const nearVersions = 16
 
 // advanceBase moves the Badger iterator to the next key.
 func (m *mergeIterator) advanceBase() {
-	if !m.span.markers {
+	if m.span.reverse {
 		m.it.Next()
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"kahuna/internal/op"
+	"kahuna/internal/storage/liveindex"
 )
 
 // deadRowsWanted is the run of deleted names from which a scan asks for a range to be learned.
@@ -20,7 +21,8 @@ type Visit struct {
 }
 
 // WalkLive is Walk for a caller that ignores the names which were deleted at or below a timestamp.
-// It may omit their current records and their entries in the name index. hi must not be empty.
+// It may omit their current records and their entries in the name index. It also seeks past the delete markers
+// of other kinds, for which at is irrelevant. hi must not be empty.
 // It reports to DeadSpans the long runs of deleted names that it could not skip.
 func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Visit, error)) error {
 	runs := runFinder{dead: r.s.buffer.dead}
@@ -36,25 +38,53 @@ func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 	return r.withView(func(v view) error {
 		w := skipper{own: r.own, hi: hi, at: at, skipped: runs.skipped}
 		// A batch may have revived a name without writing to the name index.
-		if r.own == nil || len(lo) > 0 && Kind(lo[0]) == KindCurrent {
+		if r.own == nil || len(lo) > 0 && Kind(lo[0]) != KindName {
 			w.spans = v.dead
+		}
+		// The live index knows neither when a name was deleted nor the writes of a batch.
+		if at >= op.MaxTimestamp || !hasTombstones(lo) {
+			w.live = v.live.Cursor(lo)
+		}
+		if w.live != nil && r.own != nil && r.own.writesIn(span{lo: lo, hi: hi}) {
+			w.live = nil
 		}
 		return r.s.walkSkipping(v, lo, &w, visit)
 	})
 }
 
-// skipper moves a forward scan past dead spans.
+// LiveWalker is a Batch, a Snapshot or a reader on top of one.
+type LiveWalker interface {
+	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (Visit, error)) error
+}
+
+// ScanLive is a forward Scan that seeks past delete markers. It is for kinds other than current records and the name index.
+func ScanLive(r LiveWalker, lo, hi []byte, fn func(key, value []byte) (more bool, err error)) error {
+	return r.WalkLive(lo, hi, op.MaxTimestamp, func(key, value []byte) (Visit, error) {
+		more, err := fn(key, value)
+		return Visit{Stop: !more, Live: true}, err
+	})
+}
+
+// skipper moves a forward scan past deleted keys, by the live index and beyond its frontier by dead spans.
 type skipper struct {
-	spans deadList     // those that the scan has not passed
-	own   *writeSet    // uncommitted writes, or nil
-	hi    []byte       // the end of the scan
-	at    op.Timestamp // spans with later deletions are not skipped
+	live  *liveindex.Cursor // may be nil
+	spans deadList          // those that the scan has not passed
+	own   *writeSet         // uncommitted writes, or nil
+	hi    []byte            // the end of the scan
+	at    op.Timestamp      // spans with later deletions are not skipped
 	// skipped receives each range that the scan skips, with its estimated rows.
 	skipped func(lo, hi []byte, rows float64, newest op.Timestamp)
 }
 
 // resume returns the first key at or after from that the scan must examine.
 func (w *skipper) resume(from []byte) (to []byte, moved bool) {
+	if w.live != nil {
+		next, known := w.live.Seek(from)
+		from, moved = next, !bytes.Equal(next, from)
+		if known {
+			return from, moved
+		}
+	}
 	for ; ; from, moved = to, true {
 		w.spans = w.spans.after(from)
 		if len(w.spans) == 0 || bytes.Compare(from, w.spans[0].lo) < 0 || bytes.Compare(from, w.hi) >= 0 {
@@ -98,9 +128,10 @@ type runFinder struct {
 	wanted KeyRange
 }
 
-// skipped starts a run with the span before it, so that Learn can merge the two.
+// skipped starts a run with the span before it, so that Learn can merge the two. Spans of markers have no limit on their
+// size, so their run includes all adjacent spans.
 func (f *runFinder) skipped(lo, _ []byte, _ float64, _ op.Timestamp) {
-	if f.rows == 0 {
+	if f.rows == 0 && (len(f.start) == 0 || hasTombstones(lo)) {
 		f.start = append(f.start[:0], lo...)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	badgeroptions "github.com/dgraph-io/badger/v4/options"
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/op"
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -28,6 +29,11 @@ type Options struct {
 	// DiskFree returns the free bytes on the disk of Dir. If it is set, the store waits for space
 	// instead of filling the disk.
 	DiskFree func() (uint64, error)
+	// Tombstone returns the timestamp of an encoded current record that is a tombstone without an intent. If it is nil, the
+	// store has no live index.
+	Tombstone func(value []byte) (at op.Timestamp, ok bool)
+	// LiveIndexBytesMax bounds the memory of the live index. Zero means 8 MiB.
+	LiveIndexBytesMax int
 	// OnFatal is called once, from any goroutine, with the first fatal error. It must not block or
 	// call the store.
 	OnFatal func(error)
@@ -64,6 +70,9 @@ func (o *Options) setDefaults() {
 		o.FlushBytes = o.MemTableBytes
 	}
 	o.FlushBytes = min(max(o.FlushBytes, o.MemTableBytes/4), o.MemTableBytes)
+	if o.LiveIndexBytesMax == 0 {
+		o.LiveIndexBytesMax = 8 << 20
+	}
 	if o.BootID == "" {
 		o.BootID = bootID()
 	}

@@ -126,11 +126,15 @@ func (s *Store) start() error {
 	if err == nil {
 		err = s.changes.open(s)
 	}
+	if err == nil {
+		err = s.buffer.live.open()
+	}
 	if err != nil {
 		s.history.fileDir.Close()
 		return err
 	}
 	go s.history.compactLoop()
+	go s.buffer.live.extendLoop()
 	go s.scrubLoop(s.scrubTables, tableScrubRate)
 	go s.scrubLoop(s.history.verify, historyScrubRate)
 	return nil
@@ -167,6 +171,7 @@ func newStore(o Options) *Store {
 	}
 	s.history.fileBytes, s.history.fileBytesMax = o.historyFileBytes()
 	buffer.dead, buffer.history = newDeadSpans(s), s.history
+	buffer.live = newLiveKeys(s, o)
 	s.writeSets.New = func() any { return new(writeSet) }
 	s.fatal.recordDamage = func(e *DamagedError) {
 		if err := fsync.WriteFile(filepath.Join(o.Dir, damagedFile), []byte(e.Error()+"\n")); err != nil {
@@ -208,6 +213,9 @@ func (s *Store) MergeLock(owner uint32) *sync.Mutex {
 
 // FatalError returns the fatal error that stopped the store, or nil.
 func (s *Store) FatalError() error { return s.fatal.check() }
+
+// RowsScanned returns the number of rows that scans have visited, including delete markers.
+func (s *Store) RowsScanned() uint64 { return s.rowsScanned.Load() }
 
 // MaxBatchBytes returns the limit for Batch.Bytes.
 func (s *Store) MaxBatchBytes() int { return s.limits.batchBytes }
@@ -312,8 +320,9 @@ func (s *Store) shutDown() error {
 	if err == nil {
 		err = s.markClean()
 	}
-	if err == nil {
-		s.buffer.dead.save(version) // last, because it may take the remaining disk space
+	if err == nil { // last, because the files may take the remaining disk space
+		s.buffer.live.save(s.buffer.live.capture(), version)
+		s.buffer.dead.save(version)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/storage"
+	"kahuna/mvcc"
 )
 
 // smallMemTableBytes is the size of memtables in most tests. Allocating one of the default size takes
@@ -31,7 +32,7 @@ func AllowLargeBatches(t testing.TB) {
 func Open(t testing.TB, dir string) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
-	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault}
+	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault, Tombstone: mvcc.Tombstone}
 	_, benchmark := t.(*testing.B)
 	if !largeBatches && !benchmark {
 		options.MemTableBytes = smallMemTableBytes

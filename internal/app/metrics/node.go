@@ -59,6 +59,8 @@ func (c *Collector) storageMetrics(e *scrape, s *node.Stats) {
 	e.counter("busy_poll_seconds_total", "Always 0. Kept for compatibility.", 0)
 	e.gauge("log_bytes", "Size of the log's files.", float64(s.Log.DiskBytes))
 	e.gauge("store_bytes", "Size of the store's tables.", float64(s.StoreBytes))
+	e.counter("store_rows_scanned_total", "Rows of the store that scans have visited, including deleted ones.", float64(c.Node.Store().RowsScanned()))
+	e.gauge("live_index_bytes", "Memory of the index of held locks, leases and open transactions.", float64(c.Node.Store().LiveIndexBytes()))
 	e.gauge("history_safe_point_age_seconds", "Age of the safe point, which is how far back history is readable; 0 if there is none yet.",
 		s.SafeAge.Seconds())
 	e.gauge("history_holds", "Snapshot holds in the cluster.", float64(s.GC.Holds))

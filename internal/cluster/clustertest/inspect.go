@@ -39,6 +39,9 @@ func Inspect(n *node.Node) (Inspection, error) {
 		i.found.PessimisticLocks += r.PessimisticLocks()
 	}
 	err := errors.Join(i.records(), i.current(), i.intents(), i.expiryIndex(), i.counts(replicas), i.versions(replicas), i.strays(replicas))
+	if err := snap.CheckLiveIndex(); err != nil {
+		i.wrong("%v", err)
+	}
 	return i.found, err
 }
 

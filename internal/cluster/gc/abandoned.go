@@ -105,7 +105,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 	}
 	c.abandoned.record = nil
 	scanned := 0
-	err = r.Scan(lo, hi, false, false, func(key, value []byte) (bool, error) {
+	err = storage.ScanLive(r, lo, hi, func(key, value []byte) (bool, error) {
 		if scanned++; scanned > abandonedScanMax || len(found) == abandonedBatch {
 			c.abandoned.record = bytes.Clone(key)
 			return false, nil

@@ -24,7 +24,7 @@ const (
 type spanLearner struct {
 	*Collector
 	spans *storage.DeadSpans
-	last  [op.SpaceSeq + 1]spacePass
+	last  [op.SpaceAttach + 1]spacePass
 }
 
 // spacePass describes a pass over a space.
@@ -80,9 +80,12 @@ const (
 	passAfresh                 // all spaces, with their known spans
 )
 
+// listedSpaces are the spaces that commands scan.
+var listedSpaces = []op.Space{op.SpaceKey, op.SpaceLock, op.SpaceSeq, op.SpaceHold, op.SpaceLease, op.SpaceAttach}
+
 // passAll passes over the spaces.
 func (l *spanLearner) passAll(ctx context.Context, kind passKind) error {
-	for sp := op.SpaceKey; sp <= op.SpaceSeq; sp++ {
+	for _, sp := range listedSpaces {
 		pass := spacePass{deletions: l.spans.Deletions(sp), live: l.live(sp)}
 		if kind == passDue && !pass.due(&l.last[sp]) {
 			continue
@@ -94,41 +97,50 @@ func (l *spanLearner) passAll(ctx context.Context, kind passKind) error {
 			ranges = append(ranges, storage.KeyRange{Lo: lo, Hi: hi})
 		}
 		for _, r := range ranges {
-			uncovered, err := l.learn(ctx, r, kind == passAfresh, l.spans.Wanted())
+			rows, err := l.learn(ctx, r, kind == passAfresh, l.spans.Wanted())
 			if err != nil {
 				return err
 			}
-			pass.uncovered = max(pass.uncovered, uncovered)
+			pass.uncovered = max(pass.uncovered, rows.Uncovered)
+			if !counted(sp) {
+				pass.live = rows.Live
+			}
 		}
 		l.last[sp] = pass
 	}
 	return nil
 }
 
+// counted reports whether the replicas count the names of one of the listedSpaces.
+func counted(sp op.Space) bool { return sp <= op.SpaceSeq }
+
 // live returns approximately how many names of a space this node holds.
 func (l *spanLearner) live(sp op.Space) (n int64) {
+	if !counted(sp) {
+		return l.last[sp].live
+	}
 	for _, r := range l.deps.Replicas() {
 		n += max(0, r.Machine().State().Live[sp])
 	}
 	return n
 }
 
-// learn learns a range, and between its passes the ranges that arrive on urgent. It returns the number
-// of dead rows that it could not cover.
-func (l *spanLearner) learn(ctx context.Context, r storage.KeyRange, afresh bool, urgent <-chan storage.KeyRange) (uncovered int64, err error) {
+// learn learns a range, and between its passes the ranges that arrive on urgent.
+func (l *spanLearner) learn(ctx context.Context, r storage.KeyRange, afresh bool, urgent <-chan storage.KeyRange) (total storage.Learned, err error) {
 	for r.Lo != nil && err == nil {
 		select {
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return total, ctx.Err()
 		case wanted := <-urgent:
 			if _, err := l.learn(ctx, wanted, false, nil); err != nil {
-				return 0, err
+				return total, err
 			}
 		default:
 		}
-		var rows int
+		var rows storage.Learned
 		r.Lo, rows, err = l.spans.Learn(storage.Learning{KeyRange: r, Tombstone: mvcc.Tombstone, Afresh: afresh})
-		uncovered += int64(rows)
+		total.Live += rows.Live
+		total.Uncovered += rows.Uncovered
 	}
-	return uncovered, err
+	return total, err
 }

@@ -49,19 +49,19 @@ func (c *Collector) findOldRecords(before op.Timestamp) (primaries []op.Name, er
 	snap := c.deps.Store.Snapshot()
 	defer snap.Close()
 	lo, hi := storage.Bounds(storage.KindRecord, 0, op.Position{}, op.Position{})
-	err = snap.Walk(lo, hi, func(key, value []byte) ([]byte, bool, error) {
+	err = snap.WalkLive(lo, hi, op.MaxTimestamp, func(key, value []byte) (storage.Visit, error) {
 		primary, id, err := storage.ParseRecord(key)
 		if err != nil || primary.Space != op.SpaceTxn {
-			return nil, true, err
+			return storage.Visit{}, err
 		}
 		state, err := txn.Decode(value)
 		if err != nil || id < before && !txn.Retained(primary, &state) {
-			return nil, true, err // The transaction has not finished yet.
+			return storage.Visit{}, err // The transaction has not finished yet.
 		}
 		if id < before && c.leadsKey(primary) {
 			primaries = append(primaries, primary.Clone())
 		}
-		return storage.AppendRecord(nil, primary, op.MaxTimestamp), true, nil // Skip the key's other records.
+		return storage.Visit{To: storage.AppendRecord(nil, primary, op.MaxTimestamp)}, nil // Skip the key's other records.
 	})
 	return primaries, err
 }

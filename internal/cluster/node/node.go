@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ import (
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
+	"kahuna/mvcc"
 	"kahuna/raftgroup/wal"
 )
 
@@ -142,6 +144,8 @@ func (n *Node) openStorage() (err error) {
 	store := cfg.Store
 	store.Dir, store.BootID, store.KeepTableBuffers = filepath.Join(cfg.DataDir, "store"), cfg.BootID, cfg.keepsTableBuffers()
 	store.DiskFree, store.Logger, store.OnFatal = cfg.DiskFree, cfg.Logger, n.fatal
+	store.Tombstone = mvcc.Tombstone
+	store.LiveIndexBytesMax = cmp.Or(store.LiveIndexBytesMax, cfg.share(32))
 	n.store, err = storage.Open(store)
 	if err != nil {
 		return fmt.Errorf("cannot open the store: %w", err)

@@ -217,7 +217,7 @@ func CountExpiries(ctx context.Context, store *storage.Store, machines []*Machin
 	// the only one that can contain it.
 	slices.SortFunc(counts, func(a, b expiryCount) int { return Compare(a.state.From, b.state.From) })
 	lo := []byte{byte(storage.KindExpiry)}
-	err := snap.Scan(lo, storage.PrefixEnd(nil, lo), false, true, func(key, _ []byte) (bool, error) {
+	err := storage.ScanLive(snap, lo, storage.PrefixEnd(nil, lo), func(key, _ []byte) (bool, error) {
 		_, n, err := storage.ParseExpiry(key)
 		if err != nil || n.Space != op.SpaceKey {
 			return err == nil, err

@@ -74,7 +74,7 @@ func metaList(r mvcc.Reader, o *op.MetaList) (res op.Result, err error) {
 	}
 	res.Done = true
 	size := 0
-	err = r.Scan(lo, hi, false, false, func(key, v []byte) (bool, error) {
+	err = storage.ScanLive(r, lo, hi, func(key, v []byte) (bool, error) {
 		if uint32(len(res.Items)) >= max(o.Limit, 1) || size > metaPageBytesMax {
 			res.Done = false
 			return false, nil

@@ -149,7 +149,7 @@ func (a *applier) fence(o *op.Fence) op.Result {
 func countIntents(r mvcc.Reader, from, to op.Position) (n int64, err error) {
 	for _, sp := range op.DataSpaces {
 		lo, hi := storage.Bounds(storage.KindIntent, sp, from, to)
-		err = r.Scan(lo, hi, false, true, func(_, _ []byte) (bool, error) { n++; return true, nil })
+		err = storage.ScanLive(r, lo, hi, func(_, _ []byte) (bool, error) { n++; return true, nil })
 		if err != nil {
 			break
 		}

@@ -39,7 +39,7 @@ const stateKey = "cluster"
 
 // Read reads the store in dir. bootID is the boot id that the node saw, or "" for the kernel's.
 func Read(node, dir, bootID string) (s *Store, err error) {
-	db, err := storage.Open(storage.Options{Dir: dir, BootID: bootID})
+	db, err := storage.Open(storage.Options{Dir: dir, BootID: bootID, Tombstone: mvcc.Tombstone})
 	if err != nil {
 		return nil, fmt.Errorf("the store of %s: %w", node, err)
 	}
@@ -70,7 +70,7 @@ func Read(node, dir, bootID string) (s *Store, err error) {
 	}
 	snap := db.Snapshot()
 	defer snap.Close()
-	if err := errors.Join(s.readMap(snap), s.readAll(snap)); err != nil {
+	if err := errors.Join(s.readMap(snap), s.readAll(snap), snap.CheckLiveIndex()); err != nil {
 		return nil, err
 	}
 	return s, errors.Join(s.counts(snap), s.listed())

@@ -148,6 +148,9 @@ func (w *world) configure(i int, cfg *node.Config, o worldOptions) {
 	cfg.Clock, cfg.DataDir, cfg.BootID = w.clocks[i], w.dirs[i], fmt.Sprint("boot ", w.boots[i])
 	cfg.Network, cfg.Logger = oracleNetwork{cfg.Network, w}, w.logger.With().Str("node", nodeName(i)).Logger()
 	cfg.Replication, cfg.KeepLeaders, cfg.Log.SegmentBytes = w.size, true, 64<<10
+	if i == 1 {
+		cfg.Store.LiveIndexBytesMax = 1 << 10 // so that the frontiers keep moving
+	}
 	if w.fabric != nil {
 		cfg.Groups, cfg.Store.MemTableBytes = w.fabric.Groups, 1<<20 // small, because thousands of nodes are opened
 	} else {
