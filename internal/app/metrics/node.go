@@ -66,7 +66,7 @@ func (c *Collector) storageMetrics(e *scrape, s *node.Stats) {
 	e.gauge("history_holds", "Snapshot holds in the cluster.", float64(s.GC.Holds))
 	e.counter("history_versions_collected_total", "Old versions and tombstones collected by the partitions that this node leads, or from its history files.",
 		float64(s.GC.Collected))
-	e.gauge("history_bytes", "Size of the readable old versions on this node, at the last periodic measurement.",
+	e.gauge("history_bytes", "Size of the readable old versions on this node, at the last periodic measurement, which can lag by an hour.",
 		float64(s.GC.HistoryBytes))
 	e.gauge("history_bytes_max", "Limit for the old versions on this node.", float64(s.GC.HistoryBytesMax))
 	e.gauge("history_excess_bytes", "Old versions above history-bytes-max that a hold or the ten-minute minimum keeps.",
