@@ -28,7 +28,8 @@ type engine struct {
 	// commits is held during each Badger transaction, and by the work that must exclude them.
 	commits chanMutex
 	// ended is closed when Close begins.
-	ended chan struct{}
+	ended     chan struct{}
+	memLister badgerx.MemLister
 	// rowsScanned is the result of Store.RowsScanned.
 	rowsScanned atomic.Uint64
 }

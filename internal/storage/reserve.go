@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kahuna/internal/base/fs/diskfree"
-	"kahuna/internal/storage/badgerx"
 )
 
 // ballastFile holds disk space for the next Open, which removes it like any temporary file. The
@@ -25,7 +24,7 @@ func (s *Store) Reserve() error {
 		return err
 	}
 	defer s.end()
-	mems, _, err := badgerx.ListFiles(s.dir)
+	mems, err := s.memLister.List(s.dir)
 	if err != nil {
 		return err
 	}

@@ -69,7 +69,7 @@ func (b *spaceBudget) margin() int64 { return b.memtableBytes / 4 }
 
 // memtables returns the ID of the active memtable, and the space for the tables of the full ones.
 func (b *spaceBudget) memtables() (active uint64, flushBytes int64) {
-	mems, _, err := badgerx.ListFiles(b.dir)
+	mems, err := b.memLister.List(b.dir)
 	if err != nil || len(mems) == 0 {
 		return b.active, memTablesMax * b.tableBytes()
 	}

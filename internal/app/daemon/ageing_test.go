@@ -25,7 +25,8 @@ type ageing struct {
 
 func withAgeing(t *testing.T, retention time.Duration, test func(a *ageing)) {
 	longtest.SkipIfShort(t)
-	cfg := configWith(t, "partitions", "2", "memory-bytes-max", "256MiB", "history-retention-ms", fmt.Sprint(retention.Milliseconds()))
+	cfg := configWith(t, "partitions", "2", "memory-bytes-max", "256MiB", "history-bytes-max", "10GiB",
+		"history-retention-ms", fmt.Sprint(retention.Milliseconds()))
 	simulate(t, cfg, 0, func(s *simulated) {
 		s.tune = func(_ int, c *node.Config) { c.KeepLeaders = true }
 		for i := range 3 {
