@@ -142,6 +142,18 @@ func (s *Store) LiveIndexBytes() int {
 	return s.buffer.live.index.Bytes()
 }
 
+// LiveIndexCovers reports whether the live index has all live keys of a range.
+func (s *Store) LiveIndexCovers(r KeyRange) bool {
+	snap := s.Snapshot()
+	defer snap.Close()
+	for prefix, frontier := range snap.view.live.Ranges() {
+		if bytes.HasPrefix(r.Lo, prefix) {
+			return bytes.Compare(r.Hi, frontier) <= 0
+		}
+	}
+	return false
+}
+
 // CheckLiveIndex compares the live index with a scan of all rows that it covers.
 func (v *Snapshot) CheckLiveIndex() error {
 	for lo, hi := range v.view.live.Ranges() {

@@ -98,9 +98,17 @@ func TestLiveIndexRecoversFromAnOverflow(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := openIndexed(t, dir, func(o *Options) { o.LiveIndexBytesMax = 20 << 10 })
+		var holders KeyRange
+		holders.Lo, holders.Hi = Bounds(KindCurrent, op.SpaceHold, op.Position{}, op.Position{})
 		writeLive(t, s, 0, 1000, 0)
+		if s.LiveIndexCovers(holders) {
+			t.Error("the full index covers the holder records")
+		}
 		writeLive(t, s, 10, 1000, 1)
 		synctest.Wait()
+		if !s.LiveIndexCovers(holders) {
+			t.Error("the index does not cover the remaining holder records")
+		}
 		wantLive(t, s, 10)
 	})
 }

@@ -92,6 +92,9 @@ func (l *spanLearner) passAll(ctx context.Context, kind passKind) error {
 		}
 		ranges := make([]storage.KeyRange, 1, 2)
 		ranges[0].Lo, ranges[0].Hi = storage.Bounds(storage.KindCurrent, sp, op.Position{}, op.Position{})
+		if sp == op.SpaceHold && l.deps.Store.LiveIndexCovers(ranges[0]) {
+			continue // Only backups need these spans then, and they ask for them.
+		}
 		if storage.NameIndexed(sp) {
 			lo, hi := storage.NameBounds(sp, nil, nil, nil)
 			ranges = append(ranges, storage.KeyRange{Lo: lo, Hi: hi})
