@@ -101,11 +101,15 @@ func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVer
 	return err == nil && done
 }
 
-// performQueued executes one request of a MULTI. A resp.Error becomes that request's reply.
-func performQueued(ctx context.Context, c *command.Call, r *command.Request) error {
+// performQueued executes one request of a MULTI. A resp.Error becomes that request's reply, unless the
+// request is an assertion.
+func performQueued(ctx context.Context, c *command.Call, r *command.Request, line *commandLine) error {
 	offset := c.W.Len()
 	err := c.Perform(ctx, r)
 	if user, ok := err.(resp.Error); ok {
+		if isAssertion(line.args) {
+			return failedAssertion{user}
+		}
 		c.W.Truncate(offset)
 		c.W.Error(string(user))
 		return nil

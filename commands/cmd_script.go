@@ -225,6 +225,9 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 		reply.Error(string(user))
 		err = nil
 	}
+	if err != nil && isAssertion(args) {
+		h.noteFailedAssertion(command.ErrorText(err))
+	}
 	h.s.h.countCalls([]command.Request{{Row: row, Failed: command.IsError(reply, 0)}}, h.s.h.Now().Sub(began))
 	return err
 }

@@ -36,6 +36,9 @@ type batch struct {
 // add appends r to the batch, or flushes the batch and executes r on its own. Either way, replies
 // keep the order of the commands.
 func (s *Session) add(x *execution, r command.Request) {
+	if r.Err != "" && isAssertion(x.args) {
+		s.txn.noteFailedAssertion(r.Err)
+	}
 	if !isPlain(&r) && !s.joinsBatch(&r) {
 		s.runAlone(x, r)
 		return

@@ -98,7 +98,7 @@ func (s *Session) mayBeStep(l *commandLine, r *command.Request) bool {
 	}
 	return !slices.ContainsFunc(r.Ops, func(o op.Op) bool {
 		space := o.Target().Space
-		return op.Is(o, op.Standalone) || space != op.SpaceKey && space != op.SpaceSeq
+		return op.Is(o, op.Standalone) || space != op.SpaceKey && space != op.SpaceSeq && !op.IsAssertion(o)
 	})
 }
 

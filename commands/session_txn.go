@@ -26,7 +26,7 @@ type sessionTxn struct {
 	watched     []op.ReadVersion // the watched keys, without duplicates
 	command     commandLine      // the command that is running or blocked
 	interactive command.Txn      // nil outside BEGIN
-	// refused is the error of a command that the interactive transaction lost for lack of memory.
+	// refused is the error of an assertion, or of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.
 	refused string
 	exact   exactScripts
@@ -66,6 +66,8 @@ func (t *sessionTxn) enqueue(x *execution, row *command.Row, r command.Request) 
 		t.abortQueue(x, fmt.Sprintf("ERR too many commands in MULTI (limit %d)", l.QueuedCommands))
 	case q.bytes > l.QueuedBytes:
 		t.abortQueue(x, "ERR "+command.TooLarge("MULTI", l.QueuedBytes))
+	case r.Err != "" && isAssertion(x.args):
+		t.abortQueue(x, r.Err)
 	case q.broken: // EXEC will fail, so the command is not kept
 		t.s.add(x, queuedReply)
 	default:
@@ -151,6 +153,9 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 	plain := true
 	for i := range q.requests {
 		q.requests[i] = t.s.auth.reauthorize(q, i)
+		if denied := q.requests[i].Err; denied != "" && isAssertion(q.lines[i].args) {
+			return false, resp.Error(denied)
+		}
 		plain = plain && q.requests[i].Batchable()
 		all.Ops = append(all.Ops, q.requests[i].Ops...)
 	}
@@ -177,6 +182,9 @@ func (t *sessionTxn) exec(x *execution, q *multiQueue, watched []op.ReadVersion)
 	}
 	if out.Done && job.Run == nil {
 		t.writeReplies(x, q, command.Outcomes(out.Results))
+	}
+	if !out.Done && err == nil {
+		err = assertionError(job.Ops, out.Results)
 	}
 	return out.Done, err
 }
@@ -238,10 +246,13 @@ func (t *sessionTxn) queueAsFunction(x *execution, q *multiQueue, watched []op.R
 		x.w.SetProto(proto)
 		x.w.Array(len(q.requests))
 		c := t.s.TxnCall(x.w, tx)
+		if err := q.assertBeforeSideEffects(x.ctx, c); err != nil {
+			return err
+		}
 		for i := range q.requests {
 			r := t.s.auth.reauthorize(q, i) // an earlier AUTH may have changed the user
 			element := x.w.Len()
-			if err := performQueued(x.ctx, c, &r); err != nil {
+			if err := performQueued(x.ctx, c, &r, &q.lines[i]); err != nil {
 				return err
 			}
 			if err := t.s.GrowReply(x.ctx, x.w.Len()-offset); err != nil {
@@ -351,6 +362,12 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 		t.s.pubsub.truncateOutbox(sent)
 		t.s.audit.recordPending(audited, false, nil)
 		x.w.SetProto(proto)
+	}
+	if err != nil && isAssertion(x.args) {
+		t.noteFailedAssertion(command.ErrorText(err))
+	}
+	if t.refused != "" {
+		t.interactive.Rollback() // Other clients need not wait for its pessimistic locks.
 	}
 	t.s.complete(x, r, offset, err)
 	t.s.sendIfDue(x)

@@ -178,7 +178,7 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 		w.Array(len(r.requests))
 		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
 			offset := w.Len()
-			err = performQueued(ctx, c, &r.requests[i])
+			err = performQueued(ctx, c, &r.requests[i], &r.lines[i])
 			r.requests[i].Failed = command.IsError(w, offset)
 		}
 	} else {

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"bytes"
 	"errors"
 
 	"kahuna/internal/op"
@@ -15,13 +16,20 @@ type Timer interface {
 // Held reports whether a token holds a lock. If v is a Timer, a hold whose time has run out does not
 // count, although its LockExpire has not been applied yet.
 func Held(v mvcc.View, o *op.LockHeld) (op.Result, error) {
-	h, err := HoldOf(v, o.Name, o.Token)
+	h, err := HoldOf(v, o)
 	if _, blocked := errors.AsType[*mvcc.IntentError](err); blocked && len(o.Owner) > 0 {
 		if held, err := outlastsIntents(v, o); held || err != nil {
 			return op.Result{Done: held}, err
 		}
 	}
-	return op.Result{Done: h != nil && !hasRunOut(v, o.Name, h)}, err
+	held := h != nil && !hasRunOut(v, o.Name, h)
+	switch {
+	case err != nil || !o.Asserted:
+		return op.Result{Done: held}, err
+	case held:
+		return op.Result{Done: true, Value: bytes.Clone(h.Owner)}, nil
+	}
+	return op.Result{Status: op.NotHeld}, nil
 }
 
 // outlastsIntents reports whether a hold exists however the transactions with intents on its records end. It finds the
@@ -32,8 +40,8 @@ func outlastsIntents(v mvcc.View, o *op.LockHeld) (bool, error) {
 		return false, nil
 	}
 	return checker.InEveryOutcome(func(outcome mvcc.View) (bool, error) {
-		_, h, err := loadHold(outcome, o.Name, o.Owner)
-		return h != nil && h.Token == o.Token && !hasRunOut(v, o.Name, &h.Hold), err
+		h, err := HoldOf(outcome, o)
+		return h != nil && !hasRunOut(v, o.Name, h), err
 	})
 }
 
@@ -42,14 +50,21 @@ func hasRunOut(v mvcc.View, lock []byte, h *Hold) bool {
 	return ok && h.TTLMilli > 0 && timer.RunOut(lock, h)
 }
 
-// HoldOf returns the hold that a token has on a lock, or nil.
-func HoldOf(v mvcc.View, name []byte, token op.Timestamp) (*Hold, error) {
-	l, err := load(v, name)
+// HoldOf returns the hold that a token has on a lock, or nil. Without the owner, it reads all older holders.
+func HoldOf(v mvcc.View, o *op.LockHeld) (*Hold, error) {
+	if len(o.Owner) > 0 {
+		_, h, err := loadHold(v, o.Name, o.Owner)
+		if h == nil || h.Token != o.Token {
+			return nil, err
+		}
+		return &h.Hold, nil
+	}
+	l, err := load(v, o.Name)
 	if err != nil {
 		return nil, err
 	}
 	l.v = peeking(v)
-	return l.findToken(token)
+	return l.findToken(o.Token)
 }
 
 // findToken returns the hold with a token, or nil. The list is in token order.

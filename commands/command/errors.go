@@ -61,6 +61,7 @@ var StatusText = map[op.Status]string{
 	op.Collected:      "ERR the requested version was collected: it is older than the retained history or was written with NOREV",
 	op.Unsupported:    "ERR this command is not supported inside a transaction",
 	op.LeaseEnded:     "ERR lease {name} has ended or does not exist; grant a new one with LEASE GRANT",
+	op.NotHeld:        "NOTHELD lock '{name}' is not held by token {token}; nothing was changed, acquire the lock again",
 	op.LeaseDenied:    "NOPERM lease {name} belongs to another user",
 	op.LeaseFull:      "ERR lease {name} already has " + Itoa(op.LeaseNamesMax) + " keys and locks; use another lease",
 	op.BadSettings:    "ERR START must be between MIN and MAX, and STEP must not be 0",
@@ -139,6 +140,9 @@ func ErrorText(err error) string {
 	if errors.As(err, &user) {
 		return string(user)
 	}
+	if ended, ok := errors.AsType[*coord.NotHeldError](err); ok {
+		return string(NotHeld(ended.Assertion))
+	}
 	for _, row := range errorPrefix {
 		if errors.Is(err, row.err) {
 			text := row.prefix + OneLine(stripPackageNames(strings.TrimPrefix(err.Error(), row.err.Error()+": ")))
@@ -195,6 +199,9 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	if cause, ok := statusCause[s]; ok {
 		return cause
 	}
+	if held, ok := o.(*op.LockHeld); ok && s == op.NotHeld {
+		return NotHeld(held)
+	}
 	if _, lock := o.(*op.LockAcquire); lock && s == op.TooLarge {
 		return resp.Error("ERR lock '" + QuoteArg(o.Target().Key, 128) + "' has too many holders")
 	}
@@ -237,6 +244,12 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 	}
 	r := strings.NewReplacer("{name}", QuoteArg(o.Target().Key, 128), "{limit}", strconv.Itoa(l.ValueBytes))
 	return resp.Error(r.Replace(text))
+}
+
+// NotHeld returns the error of a failed assertion.
+func NotHeld(o *op.LockHeld) resp.Error {
+	r := strings.NewReplacer("{name}", QuoteArg(o.Name, 128), "{token}", strconv.FormatUint(uint64(o.Token), 10))
+	return resp.Error(r.Replace(StatusText[op.NotHeld]))
 }
 
 // mismatchError returns the error for a request whose number of permits is not that of the holders.

@@ -40,6 +40,11 @@ func lockRows() []command.Row {
 					"With TOKEN, only the hold with that fencing token is removed."},
 		),
 		command.Keyed(1, 1, 1, "RO access",
+			command.Row{Name: "lockassert", Arity: 3, Flags: "readonly fast", Syntax: "name token", MinVersion: op.V8, Parse: parseLockAssert,
+				Complexity: command.Linear("older holders of the lock"),
+				Summary: "Return OK if the fencing token holds the lock, and otherwise a NOTHELD error. In MULTI, BEGIN or a " +
+					"script, the whole transaction then commits only while the token holds the lock. After any error of this " +
+					"command, the transaction has no effect."},
 			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [OWNER owner | ASOF time]", Parse: parseLockInfo,
 				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
 					"OWNER lists only that holder, at a cost that does not depend on the others, and returns nil if owner " +
@@ -157,6 +162,10 @@ func parseLockBreak(p *command.Parser) command.Request {
 		o.Token = parseToken(p)
 	}
 	return command.One(o, command.ReplyInt)
+}
+
+func parseLockAssert(p *command.Parser) command.Request {
+	return command.One(&op.LockHeld{Name: p.Name(), Token: op.Timestamp(p.Positive(math.MaxInt64)), Asserted: true}, command.ReplyOK)
 }
 
 func parseLockInfo(p *command.Parser) command.Request {

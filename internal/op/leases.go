@@ -207,6 +207,14 @@ type LockHeld struct {
 	// Owner, unless it is empty, is the owner of the hold. An intent then blocks the operation only if it may end the hold.
 	// The operation protects nothing afterwards, so it must not be part of a Multi.
 	Owner []byte `codec:"-" since:"8"`
+	// Asserted is set for LOCKASSERT. The result then has the hold's owner as its Value, or else the status NotHeld.
+	Asserted bool `codec:"-" since:"8"`
+}
+
+// IsAssertion reports whether o is a LockHeld with Asserted.
+func IsAssertion(o Op) bool {
+	held, ok := o.(*LockHeld)
+	return ok && held.Asserted
 }
 
 func (*LockHeld) Kind() Kind     { return KindLockHeld }

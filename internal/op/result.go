@@ -42,6 +42,7 @@ const (
 	LeaseEnded  Status = 50 // the lease has ended; with Found, its names are still being released
 	LeaseDenied Status = 51 // the lease belongs to another user
 	LeaseFull   Status = 52 // the lease has LeaseNamesMax attachments
+	NotHeld     Status = 53 // the token of an assertion does not hold its lock
 )
 
 // Unknown means that the request id is too old for the deduplication table. The operation did not

@@ -186,6 +186,17 @@ func main() {
 }
 `
 
+func TestFencingExample(t *testing.T) {
+	t.Parallel()
+	example := docrun.Blocks(t, "../../docs/guide/transactions.md", "Fencing a transaction", 1)[0] + "print(r.xlen('bills'))\n"
+	for _, in := range installed(t, pythons) {
+		code := strings.ReplaceAll(example, documentedAddr, startServer(t, t.TempDir()).Listen)
+		if output, err := run(in.dir, in.interpreter, in.write(t, "fencing.py", code)); err != nil || output != "1\n" {
+			t.Errorf("%s: got %q, %v", in.name, output, err)
+		}
+	}
+}
+
 // TestGuideExamples runs the example of each package's README, and the code of its guide as one program.
 func TestGuideExamples(t *testing.T) {
 	longtest.SkipIfShort(t)

@@ -62,9 +62,10 @@ type part struct {
 // directOpTime is what each operation adds to the deadline of a direct commit.
 const directOpTime = 100 * time.Microsecond
 
-// newDirect returns an attempt whose primary is the partition of the first write.
+// newDirect returns an attempt whose primary is the partition of the first assertion, or else of the first write.
 func (d *Driver) newDirect(ctx context.Context, k *Known) *direct {
 	parts, first := d.divide(k.Ops, k.Watches), op.FirstWrite(k.Ops)
+	first = max(first, slices.IndexFunc(k.Ops, op.IsAssertion)) // An assertion counts as a write.
 	i := slices.IndexFunc(parts, func(p part) bool { return slices.Contains(p.index, first) })
 	parts[0], parts[i] = parts[i], parts[0]
 	extra := time.Duration(len(k.Ops))*directOpTime + transferTime(chunk.Weight(k.Ops, op.Size))

@@ -16,6 +16,7 @@ var (
 	ErrPreconditionFailed = errors.New("a watch or a precondition has failed")
 	ErrNotPrepared        = fmt.Errorf("%w: a partition did not confirm the prewrite, and the transaction was aborted", router.ErrTryAgain)
 	ErrAborted            = fmt.Errorf("%w: the transaction was aborted", router.ErrTryAgain)
+	errNotAsserted        = fmt.Errorf("%w: the partition of the lock did not confirm the hold, and nothing was changed", router.ErrTryAgain)
 	errEntryTooLarge      = fmt.Errorf("%w: the transaction is too large: its writes in one partition exceed one log entry", router.ErrTooLarge)
 )
 

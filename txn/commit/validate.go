@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
 
@@ -45,7 +46,8 @@ func (d *Driver) checkHolds(ctx context.Context, holds []op.Op) error {
 		return nil
 	}
 	send := d.router.Try
-	if op.MinVersion(holds[0]) < op.V8 { // A check without the owner would conflict with every extension. ctx ends a deadlock.
+	lacksOwner := func(o op.Op) bool { return op.MinVersion(o) < op.V8 }
+	if slices.ContainsFunc(holds, lacksOwner) { // A check without the owner would conflict with every extension. ctx ends a deadlock.
 		send = d.router.Do
 	}
 	for i, out := range send(ctx, holds) {
@@ -57,6 +59,18 @@ func (d *Driver) checkHolds(ctx context.Context, holds []op.Op) error {
 		}
 	}
 	return nil
+}
+
+// Assert runs an assertion on the current state, for a transaction without intents. The status is OK or op.NotHeld.
+func (d *Driver) Assert(ctx context.Context, o *op.LockHeld) (op.Result, error) {
+	out := d.router.Do(router.WithMeter(ctx, nil), []op.Op{o})[0]
+	switch {
+	case inDoubt(out):
+		return op.Result{}, errNotAsserted
+	case out.Err == nil && out.Status == op.NotHeld:
+		return out.Result, nil
+	}
+	return out.Result, partError(&out)
 }
 
 func (d *Driver) validationOps(id op.TxnID, reads *ReadSet, at op.Timestamp) (ops []op.Op) {

@@ -3,6 +3,7 @@ package coord
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"kahuna/internal/cluster/router"
 	"kahuna/txn/commit"
@@ -28,3 +29,8 @@ var (
 	errTooLarge = router.ErrTooLarge
 	errStopping = fmt.Errorf("%w: the node is stopping, and the transaction was rolled back", router.ErrTryAgain)
 )
+
+// timedOut returns ErrTimedOut with the time and the remedy.
+func timedOut(timeout time.Duration) error {
+	return fmt.Errorf("%w; it had %d ms, and BEGIN TIMEOUT milliseconds gives it more", ErrTimedOut, timeout.Milliseconds())
+}

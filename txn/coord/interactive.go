@@ -57,7 +57,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 	x := &Tx{c: c, start: t.start, at: t.start, tx: t}
 	if o.ReadOnly {
 		x.at = cmp.Or(o.AsOf, t.start)
-		x.readOnly = &snapshot{router: c.router, at: x.at}
+		x.readOnly = &snapshot{router: c.router, assert: t.assert, at: x.at}
 	} else if o.Pessimistic {
 		t.locks = &lockSet{t: t}
 	}
@@ -148,6 +148,8 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	if x.readOnly == nil {
 		x.tx.locks.noteBusy()
 		at, err = x.tx.commitInTurn(ctx)
+	} else {
+		err = x.tx.repeatAssertions(ctx)
 	}
 	switch {
 	case err == nil:
@@ -157,6 +159,9 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 		return 0, x.finish(err, Status{})
 	case errors.Is(err, ErrConflict):
 		err = x.tx.explain(err)
+		if ended, ok := errors.AsType[*NotHeldError](x.tx.repeatAssertions(ctx)); ok { // A retry could not succeed.
+			err = ended
+		}
 	}
 	return 0, x.finish(err, aborted)
 }

@@ -107,7 +107,7 @@ func (x *execution) choose() path {
 		return pathShared
 	case may(pathEntry) && onePartition:
 		return pathEntry
-	case may(pathDirect):
+	case may(pathDirect) && !x.c.assertsAcrossPartitions(x.job.Ops):
 		return pathDirect
 	case may(pathLeader) && onePartition && len(x.keys) <= leaderNamesMax:
 		return pathLeader

@@ -37,8 +37,7 @@ func (t *tx) deferHold(ctx context.Context, precondition op.Op) (held, decided b
 	if !ok || !t.defersHolds || t.set.find(o.Target()) != nil {
 		return false, false, nil
 	}
-	id := heldLock{string(o.Name), o.Token}
-	if t.holds[id] != nil {
+	if t.holds[heldLock{string(o.Name), o.Token}] != nil {
 		return true, true, nil
 	}
 	if t.locks != nil { // A pessimistic transaction reads the latest versions.
@@ -51,16 +50,24 @@ func (t *tx) deferHold(ctx context.Context, precondition op.Op) (held, decided b
 		// Another transaction may still commit the grant of a token that is newer than the lock's version.
 		return false, version >= o.Token, err
 	}
+	return true, true, t.addHold(o, hold.Owner)
+}
+
+// addHold makes a hold a condition of the commit.
+func (t *tx) addHold(o *op.LockHeld, owner []byte) error {
 	if t.holds == nil {
 		t.holds = map[heldLock]*op.LockHeld{}
 	}
 	check := *o
-	if t.rules >= op.V8 {
-		check.Owner = slices.Clone(hold.Owner)
+	if t.rules >= op.V8 || o.Asserted {
+		check.Owner = slices.Clone(owner)
+	}
+	id := heldLock{string(o.Name), o.Token}
+	if t.holds[id] == nil {
+		t.set.bytes += nameBytes + 2*len(o.Name) + len(check.Owner)
 	}
 	t.holds[id] = &check
-	t.set.bytes += nameBytes + 2*len(o.Name) + len(check.Owner)
-	return true, true, t.set.checkLimits()
+	return t.set.checkLimits()
 }
 
 // deferredHolds returns the conditions for commit.Buffered.Holds. If a lock has joined the working set after its
@@ -71,8 +78,15 @@ func (t *tx) deferredHolds(ctx context.Context) (holds []op.Op, err error) {
 			holds = append(holds, o)
 			continue
 		}
+		if err := t.takeSnapshot(ctx); err != nil {
+			return nil, err
+		}
+		cause := commit.HoldEnded
+		if o.Asserted { // The hold may be newer than the snapshot.
+			cause = commit.Changed
+		}
 		if hold, _, err := t.holdInSnapshot(ctx, o); err != nil || hold == nil {
-			return nil, cmp.Or(err, commit.Conflict(commit.HoldEnded, o.Target()))
+			return nil, cmp.Or(err, commit.Conflict(cause, o.Target()))
 		}
 	}
 	return holds, nil
@@ -85,7 +99,7 @@ func (t *tx) holdInSnapshot(ctx context.Context, o *op.LockHeld) (hold *locks.Ho
 	if err != nil {
 		return nil, 0, err
 	}
-	hold, err = locks.HoldOf(view{t: scratch, ctx: ctx, now: t.snap}, o.Name, o.Token)
+	hold, err = locks.HoldOf(view{t: scratch, ctx: ctx, now: t.snap}, o)
 	return hold, lock.seen.TS, err
 }
 
@@ -93,6 +107,11 @@ func (t *tx) holdInSnapshot(ctx context.Context, o *op.LockHeld) (hold *locks.Ho
 // the state machine decides with its lease clock and its exact count of attachments.
 func (t *tx) checkInStep(ctx context.Context, o op.Op) (op.Result, error) {
 	t.prefetchFor(ctx, o)
+	if o.Kind() == op.KindLockHeld {
+		if _, err := t.touch(ctx, o.Target()); err != nil { // This moves the clock beyond the lock's grants.
+			return op.Result{}, err
+		}
+	}
 	if attach, ok := o.(*op.LeaseAttach); ok {
 		counted := *attach
 		counted.Ahead = stepWritesMax // The counter lacks the attachments of this commit, and perhaps of the previous one.

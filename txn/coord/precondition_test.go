@@ -1,6 +1,7 @@
 package coord_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"testing"
@@ -177,6 +178,49 @@ func TestFencedCommitWaitsForNoIntent(t *testing.T) {
 				w.t.Errorf("beside a %T, the commit returned %v after %v", change, err, time.Since(began))
 			}
 			w.must(&op.Resolve{Txn: rival, Names: []op.Name{op.Lock(name)}})
+		}
+	})
+}
+
+// A job whose hold ends after its assertion has no effect on any path, even if it only publishes or releases the hold.
+func TestHoldEndsAfterItsAssertion(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Shipper(), time.Second })
+		key, owner, notHeld := w.keys[0], []byte("me"), errors.New("not held")
+		w.must(set(key, "kept"))
+		for _, name := range byteKeys("{"+key+"}lock", w.keys[1]) {
+			release := &op.LockRelease{Name: name, Owner: owner}
+			for _, ops := range [][]op.Op{{get(key)}, {set(key, "late")}, {set(key, "late"), release}} {
+				token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: owner, TTLMilli: 60000})[0].Int)
+				_, err := w.c.Run(w.t.Context(), &coord.Job{Keys: [][]byte{[]byte(key), name}, Run: func(tx coord.Doer) error {
+					if out := tx.Do(w.t.Context(), []op.Op{&op.LockHeld{Name: name, Token: token, Asserted: true}})[0]; !out.Done {
+						return cmp.Or(out.Err, notHeld)
+					}
+					w.must(release)
+					return tx.Do(w.t.Context(), ops)[len(ops)-1].Err
+				}})
+				if err != notHeld {
+					w.t.Errorf("lock %s, %d operations: %v", name, len(ops), err)
+				}
+				w.want(w.values(key), "kept")
+			}
+		}
+	})
+}
+
+// An intent on an asserted lock would delay its renewals until the transaction is resolved.
+func TestAssertionsLeaveNoIntents(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		w.reconfigure(func(o *coord.Options) { o.Direct = true })
+		ops := []op.Op{set(w.keys[0], "v")}
+		for i, name := range byteKeys(w.keys[1:3]...) {
+			token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: name, TTLMilli: 60000})[0].Int)
+			ops = append(ops, &op.LockHeld{Name: name, Token: token, Asserted: true})
+			counted := w.hooks.count()
+			_, done, err := w.c.Atomic(w.t.Context(), ops, nil)
+			if !done || counted("prepare") != 1-i {
+				w.t.Errorf("%d assertions: %d parts were prepared; %v", i+1, counted("prepare"), err)
+			}
 		}
 	})
 }

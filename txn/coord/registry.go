@@ -39,7 +39,7 @@ func (r *registry) add(x *Tx, timeout time.Duration, limit int) error {
 		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, limit)
 	}
 	r.open[x.start] = x
-	x.timer = time.AfterFunc(timeout, func() { x.abort(ErrTimedOut) })
+	x.timer = time.AfterFunc(timeout, func() { x.abort(timedOut(timeout)) })
 	return nil
 }
 

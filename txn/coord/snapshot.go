@@ -15,7 +15,7 @@ import (
 // seen such a timestamp.
 func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.Timestamp, error) {
 	if at > 0 && uint64(at) <= c.observed.Load() {
-		return &snapshot{router: c.router, at: at}, at, nil
+		return &snapshot{router: c.router, assert: c.driver.Assert, at: at}, at, nil
 	}
 	now, err := c.router.Now(ctx, 1)
 	if err != nil {
@@ -23,12 +23,12 @@ func (c *Coordinator) Snapshot(ctx context.Context, at op.Timestamp) (Doer, op.T
 	}
 	c.observed.Store(uint64(now))
 	if at == 0 {
-		return &snapshot{router: c.router, at: now, movable: true}, now, nil
+		return &snapshot{router: c.router, assert: c.driver.Assert, at: now, movable: true}, now, nil
 	}
 	if at > now {
 		return nil, 0, inFuture(at)
 	}
-	return &snapshot{router: c.router, at: at}, at, nil
+	return &snapshot{router: c.router, assert: c.driver.Assert, at: at}, at, nil
 }
 
 func inFuture(at op.Timestamp) error {
@@ -37,14 +37,19 @@ func inFuture(at op.Timestamp) error {
 
 type snapshot struct {
 	router Router
+	assert func(context.Context, *op.LockHeld) (op.Result, error)
 	at     op.Timestamp
 	// movable is set for a snapshot of the current state until its first read has returned. It moves
 	// to a later timestamp if a NOREV value was replaced in the meantime.
 	movable bool
 }
 
-// Do reads at the snapshot's timestamp, and refuses writes.
+// Do reads at the snapshot's timestamp, and refuses writes. An assertion concerns the current state.
 func (s *snapshot) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	if len(ops) == 1 && op.IsAssertion(ops[0]) {
+		res, err := s.assert(ctx, ops[0].(*op.LockHeld))
+		return []op.Outcome{{Result: res, Err: err}}
+	}
 	if op.FirstWrite(ops) >= 0 {
 		return slices.Repeat([]op.Outcome{{Err: ErrReadOnly}}, len(ops))
 	}

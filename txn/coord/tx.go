@@ -154,6 +154,9 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 		if t.steps != nil {
 			return t.checkInStep(ctx, o)
 		}
+		if op.IsAssertion(o) {
+			return t.assert(ctx, o.(*op.LockHeld))
+		}
 		if held, decided, err := t.deferHold(ctx, o); decided || err != nil {
 			return op.Result{Done: held}, err
 		}
@@ -296,7 +299,8 @@ func (t *tx) touch(ctx context.Context, id op.Name) (*name, error) {
 // targets returns the names that the operations will add to the working set, where these are known in advance.
 func (t *tx) targets(ops []op.Op) (ids []op.Name) {
 	for _, o := range ops {
-		if id := o.Target(); len(id.Key) > 0 && !(t.defersHolds && o.Kind() == op.KindLockHeld) {
+		deferred := t.defersHolds && o.Kind() == op.KindLockHeld || op.IsAssertion(o)
+		if id := o.Target(); len(id.Key) > 0 && !deferred {
 			ids = append(ids, id)
 		}
 	}

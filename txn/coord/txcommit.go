@@ -14,7 +14,14 @@ import (
 func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
 	if t.set.writes == 0 {
 		err = t.takeSnapshot(ctx)
+		if err == nil {
+			err = t.commitAssertions(ctx)
+		}
 		return t.snap, err
+	}
+	holds, err := t.deferredHolds(ctx)
+	if err != nil {
+		return 0, err
 	}
 	swept, err := t.deleteExpired(ctx)
 	if err != nil {
@@ -24,10 +31,7 @@ func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
 		return 0, err
 	}
 	b := t.buffered(max(swept, t.set.pages.stagedAt))
-	b.Holds, err = t.deferredHolds(ctx)
-	if err != nil {
-		return 0, err
-	}
+	b.Holds = holds
 	b.Txn, err = t.timeLimits(ctx)
 	if err != nil {
 		return 0, err

@@ -97,6 +97,7 @@ func (c *comparison) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 	return nil
 }
 
+func (c *comparison) Failed(_, _ string) error               { return nil }
 func (c *comparison) IsExtension(string) bool                { return false }
 func (c *comparison) Allowed([][]byte) (allowed, known bool) { return true, true }
 func (c *comparison) Log(int, string)                        {}

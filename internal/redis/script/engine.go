@@ -17,6 +17,9 @@ type Host interface {
 	// may keep args. A returned error aborts the script and cannot be caught. If unused is set, the
 	// script ignores any reply but an error.
 	Call(args [][]byte, reply *resp.Writer, unused bool) error
+	// Failed receives the error reply of each command, also of one with invalid arguments, which does not reach Call.
+	// A returned error aborts the script and cannot be caught.
+	Failed(command, reply string) error
 	// Allowed reports whether the user may run a command, and whether the command exists.
 	Allowed(args [][]byte) (allowed, known bool)
 	// IsExtension reports whether a command is one of Kahuna's own, which Redis lacks.

@@ -38,10 +38,14 @@ func (m redisLib) constants() map[string]lua.Value {
 	return all
 }
 
-// errorTable returns an error as a table with an err field. A text without a leading "-" gets the
-// prefix ERR.
+// errorTable returns an error as a table with an err field.
 func errorTable(th *lua.Thread, reply string) *lua.Table {
 	th.Charge(len(reply) + lua.StringBytes)
+	return singleField(th, "err", lua.String(errorText(reply)))
+}
+
+// errorText returns the text of an error reply. A text without a leading "-" gets the prefix ERR.
+func errorText(reply string) string {
 	reply = lua.CString(reply)
 	code := "ERR"
 	if rest, ok := strings.CutPrefix(reply, "-"); ok {
@@ -50,7 +54,7 @@ func errorTable(th *lua.Thread, reply string) *lua.Table {
 			code, reply = first, message
 		}
 	}
-	return singleField(th, "err", lua.String(code+" "+strings.Trim(reply, "\r\n")))
+	return code + " " + strings.Trim(reply, "\r\n")
 }
 
 // failCall raises reply as an error if raise is true, and otherwise returns it as redis.pcall does.
@@ -224,10 +228,14 @@ func (m redisLib) redisCall(raise bool) lua.Native {
 		if err := m.endCommand(began); err != nil {
 			th.Abort(err)
 		}
-		if problem != "" {
-			return failCall(th, raise, problem)
+		if problem == "" {
+			return push(th, v)
 		}
-		return push(th, v)
+		name, _ := lua.AsString(th.Arg(1))
+		if err := m.host.Failed(string(name), errorText(problem)); err != nil {
+			th.Abort(err)
+		}
+		return failCall(th, raise, problem)
 	}
 }
 

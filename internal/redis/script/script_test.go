@@ -29,6 +29,7 @@ func (e *echo) Call(args [][]byte, reply *resp.Writer, unused bool) error {
 }
 
 func (e *echo) Allowed([][]byte) (allowed, known bool) { return true, true }
+func (e *echo) Failed(_, _ string) error               { return nil }
 func (e *echo) IsExtension(command string) bool        { return command == "own" }
 func (e *echo) Log(int, string)                        {}
 
