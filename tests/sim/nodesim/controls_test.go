@@ -131,7 +131,8 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 		"cached read returns an earlier version of a pipeline": {"mvcc/pipeline.go", "\tw.Batch = current\n", "", "TestContention/^1$", " violations:"},
 		"late wait takes effect after its reply": {"internal/cluster/wait/lock_call.go", "shipper.Cancel(ctx, id, request, until)",
 			"op.Result{}, fmt.Errorf(\"%w at %v\", partition.ErrNotLeader, until)", "TestLockChanges", "no request explains the grant"},
-		"abandoned wait keeps its lock": {"locks/barrier.go", "o.Since < barrier.TS", "false", "TestLockChanges", "has the lasting hold"},
+		"commit does not check its holds": {"txn/commit/validate.go", "len(holds) == 0", "true", "TestAssertions", "outside the hold"},
+		"abandoned wait keeps its lock":   {"locks/barrier.go", "o.Since < barrier.TS", "false", "TestLockChanges", "has the lasting hold"},
 	} {
 		t.Run(bug, func(t *testing.T) {
 			overlay := overlayReplacing(t, filepath.Join("../../..", fix.file), fix.code, fix.instead)
