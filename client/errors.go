@@ -78,7 +78,8 @@ func (e *ServerError) Is(target error) bool {
 	case ErrCollected:
 		return e.Prefix() == "ERR" && strings.Contains(e.Text, "was collected")
 	case ErrLost:
-		return strings.HasPrefix(e.Text, "ERR lease ") && (strings.Contains(e.Text, " has ended") || strings.Contains(e.Text, anotherHolder))
+		leaseLost := strings.HasPrefix(e.Text, "ERR lease ") && (strings.Contains(e.Text, " has ended") || strings.Contains(e.Text, anotherHolder))
+		return leaseLost || e.Prefix() == "NOTHELD"
 	}
 	return false
 }

@@ -55,7 +55,14 @@ func NewPool(o Options) *Pool {
 		p.estimators = append(p.estimators, &estimator{newClient: func() *Client { return p.newClientAt(addr) }})
 		p.gates = append(p.gates, newDialGate())
 	}
-	p.keyspace.send = p.call
+	p.keyspace.send = func(ctx context.Context, repeatable bool, args ...string) (Reply, error) {
+		if !repeatable {
+			if err := guardOf(ctx, p).check(ctx, args...); err != nil {
+				return Reply{}, err
+			}
+		}
+		return p.call(ctx, repeatable, args...)
+	}
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {
 		p.close(errors.New("Options.Addrs is empty; give at least one HOST:PORT"))
@@ -265,6 +272,9 @@ func checkStateless(args []string) error {
 // only errors that guarantee no effect. An error reply is returned as a *ServerError.
 func (p *Pool) Do(ctx context.Context, args ...string) (r Reply, err error) {
 	if err := checkStateless(args); err != nil {
+		return Reply{}, err
+	}
+	if err := guardOf(ctx, p).check(ctx, args...); err != nil {
 		return Reply{}, err
 	}
 	err = p.retry(ctx, nameOf(args), false, func(ctx context.Context, c *Client) (err error) {

@@ -18,7 +18,12 @@ type Sequence struct {
 func (p *Pool) Sequence(name string) *Sequence { return &Sequence{p, name} }
 
 // Next returns the next number.
-func (s *Sequence) Next(ctx context.Context) (int64, error) { return s.NextFor(ctx, rand.Text()) }
+func (s *Sequence) Next(ctx context.Context) (int64, error) {
+	if err := guardOf(ctx, s.pool).check(ctx, "SEQNEXT", s.name); err != nil {
+		return 0, err
+	}
+	return s.NextFor(ctx, rand.Text())
+}
 
 // NextFor returns the next number, or the one that an earlier call got for the same key. Use it if
 // the caller itself may retry, for example after a restart.
@@ -49,6 +54,9 @@ type Range struct{ First, Last, Step int64 }
 
 // Reserve returns the next count numbers.
 func (s *Sequence) Reserve(ctx context.Context, count int64) (Range, error) {
+	if err := guardOf(ctx, s.pool).check(ctx, "SEQNEXT", s.name); err != nil {
+		return Range{}, err
+	}
 	r, err := s.allocate(ctx, "SEQNEXT", s.name, "COUNT", decimal(count), "IDEM", rand.Text())
 	if err != nil {
 		return Range{}, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type Tx struct {
 	pool  *Pool
 	o     TxnOptions
 	c     *Client
+	ctx   context.Context
+	guard *guard
 	start int64
 	// began is the time of the reply to BEGIN.
 	began time.Time
@@ -75,8 +78,9 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
+	g := &guard{pool: p, outer: guardOf(ctx, p)}
 	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
-		again, err := p.attempt(ctx, o, fn)
+		again, err := p.attempt(ctx, o, g, fn)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
 			return interrupted(ctx, err)
 		}
@@ -84,8 +88,8 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 }
 
 // attempt runs fn once. It reports whether the attempt was aborted and another one may succeed.
-func (p *Pool) attempt(ctx context.Context, o TxnOptions, fn func(tx *Tx) error) (again bool, err error) {
-	tx := &Tx{pool: p, o: o}
+func (p *Pool) attempt(ctx context.Context, o TxnOptions, g *guard, fn func(tx *Tx) error) (again bool, err error) {
+	tx := &Tx{pool: p, o: o, guard: g, ctx: context.WithValue(ctx, guardKey{p}, g)}
 	tx.send = func(ctx context.Context, _ bool, args ...string) (Reply, error) { return tx.Do(ctx, args...) }
 	var committing bool
 	var result error
@@ -122,6 +126,8 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 		}
 		tx.failed = cmp.Or(tx.failed, errTxDone)
 	}()
+	tx.guard.begin(tx.start, tx.o.Pessimistic)
+	defer tx.guard.end()
 	err = fn(tx)
 	if err == nil {
 		err = cmp.Or(tx.rejected, ctx.Err())
@@ -176,6 +182,18 @@ func (p *Pool) awaitOutcome(ctx context.Context, start int64, unknown error) (ag
 // Start returns the timestamp at which the attempt began. Pool.GetAt reads a key at that time without a lock or a conflict.
 func (tx *Tx) Start() int64 { return tx.start }
 
+// Context returns the context of the transaction. Pass it to the function's helpers: with it, the pool and nested
+// transactions refuse to write a key that the attempt has used, because every attempt would conflict and repeat that write.
+func (tx *Tx) Context() context.Context { return tx.ctx }
+
+// AssertHeld makes the transaction commit only while the fencing token holds the lock. Otherwise the error of this
+// call or of the commit matches ErrLost. Any error rolls back, even with ContinueOnError.
+func (tx *Tx) AssertHeld(ctx context.Context, lock string, token int64) error {
+	_, err := tx.Do(ctx, "LOCKASSERT", lock, decimal(token))
+	tx.rejected = cmp.Or(tx.rejected, err)
+	return err
+}
+
 // reject returns err, and keeps the attempt from committing after it unless the function may continue.
 func (tx *Tx) reject(err error) error {
 	if !tx.o.ContinueOnError {
@@ -191,11 +209,18 @@ func (tx *Tx) Set(ctx context.Context, key, value string, options ...WriteOption
 }
 
 // Delete deletes a key. It returns false if the key does not exist or a condition failed. Without ContinueOnError,
-// both are also ErrCondition if there is a condition, because the server's reply does not tell them apart.
+// a failed condition is also ErrCondition. An absent key fails every condition but IfHeld.
 func (tx *Tx) Delete(ctx context.Context, key string, conditions ...WriteOption) (deleted bool, err error) {
 	deleted, err = tx.keyspace.Delete(ctx, key, conditions...)
 	if deleted || err != nil || len(conditions) == 0 || tx.o.ContinueOnError {
 		return deleted, err
+	}
+	if fence := conditions[0].args; len(conditions) == 1 && slices.Index(fence, "IFHELD") == 0 {
+		rejected := tx.rejected
+		if _, err := tx.Do(ctx, "LOCKASSERT", fence[1], fence[2]); err == nil || tx.failed != nil {
+			return false, err
+		}
+		tx.rejected = rejected // The hold has ended, or the cluster or the user lacks the command.
 	}
 	return false, tx.reject(ErrCondition)
 }
@@ -209,6 +234,11 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, tx.reject(err)
 	}
+	if err := tx.guard.outer.check(ctx, args...); err != nil {
+		tx.rejected = cmp.Or(tx.rejected, err)
+		return Reply{}, err
+	}
+	tx.guard.record(args)
 	r, err := tx.exchange(ctx, args...)
 	if !aborted(err) && !Uncertain(err) {
 		return r, tx.reject(err)

@@ -42,7 +42,7 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
 			f.script(map[string][]string{
 				"BEGIN": {":4\r\n"}, "COMMIT": {":9\r\n"}, "ROLLBACK": {"+OK\r\n"}, "INCR": {"-WRONGTYPE\r\n"}, "KGET": {"$-1\r\n"},
-				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"},
+				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"}, "LOCKASSERT": {"-ERR unknown command\r\n"},
 			})
 			fn := func(tx *Tx) error {
 				c.run(tx)
@@ -57,4 +57,18 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A server without LOCKASSERT would commit the other commands.
+func TestUnknownAssertionRollsBack(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.script(map[string][]string{"BEGIN": {":4\r\n"}, "ROLLBACK": {"+OK\r\n"}, "LOCKASSERT": {"-ERR unknown command\r\n"}})
+		err := p.Txn(t.Context(), func(tx *Tx) error {
+			tx.AssertHeld(t.Context(), "lock", 7)
+			return nil
+		})
+		if err == nil || len(f.called("COMMIT")) > 0 {
+			t.Errorf("%v; %q", err, f.called(""))
+		}
+	})
 }

@@ -1,10 +1,11 @@
 // Keys and watches.
 
 import { ConditionError } from "./errors.js";
+import { guarded } from "./guard.js";
 import { checkOptions, fields, Request } from "./request.js";
 
 
-/** @typedef {string | Buffer | bigint | number} Value A number must be a safe integer. */
+/** @typedef {string | Buffer | bigint | number} Value A whole number must be a safe integer. */
 /** @typedef {{signal?: AbortSignal}} Abortable */
 
 /**
@@ -128,7 +129,10 @@ export class Keys extends Keyspace {
 
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
-    super((effect, args, signal) => new Request(pool, { signal }).run(effect, args));
+    super((effect, args, signal) => {
+      const send = () => new Request(pool, { signal }).run(effect, args);
+      return effect === "write" ? guarded(pool, args, send) : send();
+    });
     this.#pool = pool;
   }
 

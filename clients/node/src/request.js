@@ -51,8 +51,9 @@ export function fields(reply) {
  */
 export function checkArg(arg) {
   if (typeof arg === "string" || Buffer.isBuffer(arg)) return Buffer.byteLength(arg);
-  if (typeof arg === "bigint" || Number.isSafeInteger(arg)) return 0;
-  throw new TypeError(`cannot send ${arg}; use a string, a Buffer, a bigint or a safe integer`);
+  const isFloat = typeof arg === "number" && !Number.isInteger(arg) && !Number.isNaN(arg);
+  if (typeof arg === "bigint" || Number.isSafeInteger(arg) || isFloat) return 0; // A larger integer may have been rounded.
+  throw new TypeError(`cannot send ${arg}; use a string, a Buffer, a bigint, a safe integer or a fraction`);
 }
 
 /**
@@ -86,7 +87,7 @@ function classify(address, cause, sent) {
   if (text.startsWith("UNCERTAIN")) return new UncertainError(`${address}: ${text}`);
   if (TEMPORARY.test(text)) return new UnavailableError(`${address}: ${text}`);
   if (/^CONFLICT\b/.test(text)) return new ConflictError(text);
-  if (/^ERR lease \S+ has (ended|another holder)/.test(text)) return new LostError(text);
+  if (/^NOTHELD |^ERR lease \S+ has (ended|another holder)/.test(text)) return new LostError(text);
   return /^ERR the .*was collected/.test(text) ? new CollectedError(text) : new ServerError(text);
 }
 

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { UncertainError } from "./errors.js";
+import { guarded } from "./guard.js";
 import { checkOptions, Request } from "./request.js";
 
 /**
@@ -96,8 +97,10 @@ export class Sequence {
   async #next(args, options) {
     checkOptions(options, "key", "signal");
     const { key = randomUUID(), signal } = options;
+    const command = ["SEQNEXT", this.#name, ...args];
+    const send = () => new Request(this.#pool, { signal }).run("idempotent", [...command, "IDEM", key]);
     try {
-      return await new Request(this.#pool, { signal }).run("idempotent", ["SEQNEXT", this.#name, ...args, "IDEM", key]);
+      return await (options.key === undefined ? guarded(this.#pool, command, send) : send());
     } catch (error) {
       if (!(error instanceof UncertainError)) throw error;
       throw new UncertainError(`${error.message}; repeat the call with the key ${JSON.stringify(key)} to leave no gap`, { cause: error.cause });

@@ -2,11 +2,12 @@
 
 import { types } from "node:util";
 import { now } from "./clock.js";
-import { ConditionError, ConflictError, UnavailableError, UncertainError } from "./errors.js";
+import { ConditionError, ConflictError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
+import { Guard, refusal } from "./guard.js";
 import { Keyspace } from "./keys.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
-import { checkOptions, Request, transferMs } from "./request.js";
+import { checkOptions, fields, Request, transferMs } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {Omit<import("./keys.js").Conditions, "signal">} Conditions */
@@ -78,7 +79,7 @@ export class Transaction {
   }
 
   /**
-   * Deletes a key, and returns whether it existed. With a condition, an absent key is a ConditionError too.
+   * Deletes a key, and returns whether it existed. With ifRevision, an absent key is a ConditionError too.
    * @param {string} key
    * @param {Conditions} [options]
    * @returns {Promise<boolean>}
@@ -86,10 +87,36 @@ export class Transaction {
   delete(key, options = {}) {
     return this.#attempt.enqueue(async () => {
       if (await this.#keys.delete(key, options)) return true;
-      const conditional = options.ifRevision !== undefined || options.ifHeld !== undefined;
-      if (!conditional) return false;
+      const { ifRevision, ifHeld } = options;
+      if (ifRevision === undefined && (ifHeld === undefined || (await this.#isHeld(ifHeld)))) return false;
       throw new ConditionError(`key ${JSON.stringify(key)} is absent or a condition for deleting it failed; nothing was changed`);
     });
+  }
+
+  /**
+   * Makes the transaction commit only while a hold has its lock. This call or the commit throws LostError.
+   * @param {import("./keys.js").Fence} hold
+   * @returns {Promise<void>}
+   */
+  assertHeld(hold) {
+    return this.#attempt.enqueue(async () => {
+      await this.#attempt.send(["LOCKASSERT", hold.name, hold.token]);
+    });
+  }
+
+  /**
+   * @param {import("./keys.js").Fence} hold
+   * @returns {Promise<boolean>} whether the hold certainly exists; otherwise the attempt cannot commit
+   */
+  async #isHeld({ name, token }) {
+    try {
+      await this.#attempt.send(["LOCKASSERT", name, token]);
+      return true;
+    } catch (error) {
+      const refused = error instanceof ServerError && !(error instanceof ConflictError); // The cluster or the user may lack the command.
+      if (refused || error instanceof LostError) return false;
+      throw error;
+    }
   }
 
   /**
@@ -122,6 +149,8 @@ export class Attempt {
    * @type {Promise<unknown>}
    */
   #last = Promise.resolve();
+  #pool;
+  #guard;
   #request;
   #signal;
   #replyMs;
@@ -135,8 +164,11 @@ export class Attempt {
    * @param {import("./pool.js").Pool} pool
    * @param {Lifetime} scope
    * @param {number} timeoutMs the TIMEOUT of the transaction, or 0
+   * @param {Guard} guard
    */
-  constructor(pool, scope, timeoutMs) {
+  constructor(pool, scope, timeoutMs, guard) {
+    this.#pool = pool;
+    this.#guard = guard;
     this.#request = new Request(pool, { scope });
     this.#signal = scope.signal;
     this.#timeoutMs = timeoutMs;
@@ -186,7 +218,7 @@ export class Attempt {
    */
   async #callFunction(work, start) {
     try {
-      return await work(new Transaction(this, start));
+      return await this.#guard.run(start, () => work(new Transaction(this, start)));
     } finally {
       this.#returned = true;
       if (this.#unfinished > 0) {
@@ -225,12 +257,38 @@ export class Attempt {
    * @returns {Promise<any>}
    */
   async send(args) {
+    this.#guard.record(args);
     try {
-      return await this.#exchange(args);
+      return await (this.#guard.nested ? this.#exchangeNested(args) : this.#exchange(args));
     } catch (error) {
       this.#signal.throwIfAborted();
       throw error instanceof UncertainError ? aborted(error) : error;
     }
+  }
+
+  /**
+   * Is like #exchange, but refuses a write that a surrounding transaction would repeat.
+   * @param {Value[]} args
+   * @returns {Promise<any>}
+   */
+  async #exchangeNested(args) {
+    const keys = await Guard.conflictingKeys(this.#pool, args, this.#guard);
+    if (keys.length > 0 && !String(args[0]).startsWith("EVAL")) throw refusal(keys[0]);
+    const before = await this.#revisions(keys); // A script may only read them.
+    const reply = await this.#exchange(args);
+    const changed = (await this.#revisions(keys)).findIndex((revision, i) => revision !== before[i]);
+    if (changed >= 0) throw refusal(keys[changed]);
+    return reply;
+  }
+
+  /**
+   * @param {Value[]} keys
+   * @returns {Promise<(bigint | undefined)[]>}
+   */
+  async #revisions(keys) {
+    const revisions = [];
+    for (const key of keys) revisions.push(fields((await this.#exchange(["KGET", key, "META"])) ?? []).revision);
+    return revisions;
   }
 
   /**
@@ -313,9 +371,12 @@ export async function transact(pool, work, options) {
   // Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
   let extensible = options.totalTimeoutMs === undefined && options.timeoutMs === undefined && !pool.hasTimeout;
   const scope = new Lifetime(pool.lifetime, signal);
+  /** @type {Guard | undefined} */
+  let guard;
   try {
     for (let pause = PAUSE_FIRST_MS; ; pause = Math.min(2 * pause, PAUSE_MAX_MS)) {
-      const attempt = new Attempt(pool, scope, options.timeoutMs ?? 0);
+      guard = new Guard(pool, pessimistic ? undefined : guard);
+      const attempt = new Attempt(pool, scope, options.timeoutMs ?? 0, guard);
       try {
         return await attempt.run(work, begin, deadline);
       } catch (error) {

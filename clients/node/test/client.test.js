@@ -205,7 +205,7 @@ test("invalid arguments", async () => {
   await assert.rejects(client.mutex("x").acquire({ timeout: 1 }), /the option timeout is unknown/);
   await assert.rejects(client.set("x", "v", { ifheld: {} }), /the option ifheld is unknown/);
   await assert.rejects(client.sequence("x").next("order-77"), TypeError);
-  for (const value of [undefined, {}, 2 ** 53]) await assert.rejects(client.set("x", value), TypeError);
+  for (const value of [undefined, {}, 2 ** 53, NaN]) await assert.rejects(client.set("x", value), TypeError);
 });
 
 test("watch options", async () => {
@@ -254,4 +254,66 @@ test("ioredis does not transform the replies in a transaction", async () => {
   const name = randomUUID();
   const replies = await client.transaction((tx) => Promise.all([tx.call("hset", name, "f", 1), tx.call("hgetall", name), tx.get(name, { at: tx.start })]));
   assert.deepEqual(replies, [1n, [Buffer.from("f"), Buffer.from("1")], null]);
+});
+
+test("an asserted transaction ends with its hold", async () => {
+  const name = randomUUID();
+  const hold = await client.mutex(name, LONG).acquire();
+  const work = (...meanwhile) =>
+    client.transaction(async (tx) => {
+      await tx.call("ZINCRBY", name, 1.5, "m");
+      await tx.assertHeld(hold).catch(() => {});
+      await operator.call(...meanwhile);
+    });
+  assert.equal(await client.transaction((tx) => tx.delete(name, { ifHeld: hold })), false);
+  await work("PING");
+  await assert.rejects(work("LOCKBREAK", name), LostError);
+  await assert.rejects(work("PING"), LostError);
+  assert.equal(await client.transaction((tx) => tx.call("ZCOUNT", name, -Infinity, 1.5)), 1n);
+});
+
+test("a function repeats no write", async () => {
+  const [stock, missing, other, invoices] = Array.from({ length: 4 }, () => randomUUID());
+  const hold = await client.mutex(stock, LONG).acquire();
+  const order = (helper, pessimistic) => {
+    const work = async (tx) => {
+      await Promise.all([tx.call("MGET", missing, stock), tx.call("SEQNEXT", invoices), tx.get(other, { at: tx.start }), tx.set(`${stock}/order`, other)]);
+      await helper();
+    };
+    return client.transaction(work, { pessimistic });
+  };
+  const nested = (...command) => () => client.transaction((tx) => tx.call(...command));
+  const script = ["EVAL", "return redis.call(ARGV[1], KEYS[1])", 1, stock];
+  await operator.mset(stock, 9, other, 0);
+  for (const helper of [
+    () => hold.set(stock, 8),
+    () => client.delete(stock),
+    () => client.sequence(invoices).next(),
+    nested("MSET", other, 1, Buffer.from(stock), 8),
+    nested(...script, "DECR"),
+  ]) {
+    for (const pessimistic of [false, true]) await assert.rejects(order(helper, pessimistic), /use its tx/);
+  }
+  for (const helper of [
+    () => client.set(other, stock),
+    async () => (await client.get(missing)) ?? client.set(missing, 1),
+    () => assert.rejects(client.set(stock, 0, { ifRevision: 0n }), ConditionError),
+    () => client.sequence(stock).next(),
+    nested("GET", stock),
+    nested("PUBLISH", stock, 1),
+    nested(...script, "GET"),
+  ]) {
+    await order(helper);
+  }
+  assert.equal(await operator.get(stock), "9");
+  await assert.rejects(client.transaction(async (tx) => [await nested("DECR", stock)(), await tx.get(stock), await tx.set(other, 1)]), /use its tx/);
+  assert.equal(await operator.get(stock), "8");
+
+  let wake;
+  const otherTask = new Promise((resolve) => (wake = resolve)).then(() => client.set(stock, 7));
+  await order(() => {
+    wake();
+    return otherTask;
+  });
+  assert.equal(await operator.get(stock), "7");
 });

@@ -10,4 +10,5 @@ export const lost: boolean = hold.signal.reason instanceof LostError;
 await client.set("key", "value", { ifHeld: hold, lease: await client.lease() });
 // @ts-expect-error A token does not fit into a number.
 export const rounded: number = hold.token;
+await client.transaction((tx) => tx.assertHeld(hold));
 export const revision: bigint = await client.transaction((tx) => tx.set("key", tx.start, { ifHeld: hold }), { pessimistic: true });

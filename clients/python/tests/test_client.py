@@ -63,6 +63,79 @@ class Threads(unittest.TestCase):
         with self.assertRaises(kahuna.ConditionError):
             self.client.transaction(lambda tx: tx.delete(self.name + "absent", if_held=hold.fence))
 
+    def test_asserted_transaction(self):
+        def work(tx, meanwhile=("PING",)):
+            tx.call("ZINCRBY", self.name, 1.5, "m")
+            with contextlib.suppress(kahuna.LostError):
+                tx.assert_held(hold.fence)
+            operator(*meanwhile)
+
+        hold = self.lock.acquire()
+        self.assertFalse(self.client.transaction(lambda tx: tx.delete(self.name, if_held=hold.fence)))
+        self.client.transaction(work)
+        self.assertRaises(kahuna.LostError, self.client.transaction, lambda tx: work(tx, ("LOCKBREAK", self.name)))
+        self.assertRaises(kahuna.LostError, self.client.transaction, work)
+        self.assertEqual(self.client.transaction(lambda tx: tx.call("ZCOUNT", self.name, float("-inf"), 1.5)), 1)
+
+    def test_function_repeats_no_write(self):
+        client, stock, hold = self.client, self.name, self.lock.acquire()
+        missing, other, invoices = stock + "missing", stock + "other", stock + "invoices"
+
+        def order(helper, pessimistic=False):
+            def work(tx):
+                tx.call("MGET", missing, stock)
+                tx.call("SEQNEXT", invoices)
+                tx.get(other, at=tx.start)
+                tx.set(stock + "order", other)
+                helper()
+
+            client.transaction(work, pessimistic=pessimistic)
+
+        def nested(*command):
+            return lambda: client.transaction(lambda tx: tx.call(*command))
+
+        script = "EVAL", "return redis.call(ARGV[1], KEYS[1])", 1, stock
+        operator("MSET", stock, 9, other, 0)
+        for helper in (
+            lambda: hold.set(stock, 8),
+            lambda: client.delete(stock),
+            client.sequence(invoices).next,
+            nested("MSET", other, 1, stock.encode(), 8),
+            nested(*script, "DECR"),
+        ):
+            for pessimistic in False, True:
+                self.assertRaisesRegex(RuntimeError, "use its tx", order, helper, pessimistic)
+        for helper in (
+            lambda: client.set(other, stock),
+            lambda: client.get(missing) or client.set(missing, 1),
+            lambda: self.assertRaises(kahuna.ConditionError, client.set, stock, 0, if_revision=0),
+            client.sequence(stock).next,
+            nested("GET", stock),
+            nested("PUBLISH", stock, 1),
+            nested(*script, "GET"),
+        ):
+            order(helper)
+        self.assertEqual(client.get(stock).text, "9")
+        with self.assertRaisesRegex(RuntimeError, "use its tx"):
+            client.transaction(lambda tx: (nested("DECR", stock)(), tx.get(stock), tx.set(other, 1)))
+        self.assertEqual(client.get(stock).text, "8")
+
+    def test_other_threads_and_tasks_may_write(self):
+        async def main():
+            async def work(tx):
+                await tx.get(self.name)
+                await asyncio.create_task(client.set(self.name, 2))
+                await client.set(self.name, 3)
+
+            async with kahuna.aio.Client(ADDR, timeout=PATIENCE) as client:
+                await client.transaction(work)
+
+        self.client.set(self.name, 0)
+        in_thread = asyncio.to_thread(self.client.set, self.name, 1)  # which inherits the context
+        self.client.transaction(lambda tx: (tx.get(self.name), asyncio.run(in_thread)))
+        self.assertRaisesRegex(RuntimeError, "use its tx", asyncio.run, main())
+        self.assertEqual(self.client.get(self.name).text, "2")
+
     def test_transaction_commits_only_finished_work(self) -> None:
         def interrupted(tx: kahuna.Transaction) -> None:
             tx.set(self.name, 1)

@@ -247,8 +247,12 @@ class Transaction:
         return run_blocking(write)
 
     def delete(self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None) -> bool:
-        """Delete a key, and return whether it existed. With a condition, an absent key is a ConditionError too."""
+        """Delete a key, and return whether it existed. With if_revision, an absent key is a ConditionError too."""
         return run_blocking(self._core.delete(key, if_revision=if_revision, if_held=if_held))
+
+    def assert_held(self, fence: Fence) -> None:
+        """Make the transaction commit only while a hold has its lock. This call or the commit raises LostError."""
+        run_blocking(self._core.assert_held(fence))
 
     def call(self, command: str, *args: Arg) -> Any:
         """Run any command on keys, locks or sequences. The reply is bytes, an int, None or a list."""

@@ -1,5 +1,6 @@
 """Keys and watches."""
 
+import functools
 import itertools
 import math
 import operator
@@ -7,6 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from ._guard import check_write
 from ._lifetime import Cancellation, cancellable
 from ._pool import Pool
 from ._renewal import Lease
@@ -127,11 +129,17 @@ class Keyspace:
         return bool(await self._send(Effect.WRITE, "KDEL", key, *_conditions(if_revision, if_held)))
 
 
+async def _send_alone(pool: Pool, effect: Effect, *args: Arg) -> Any:
+    if effect is Effect.WRITE:
+        await check_write(pool, *args)
+    return await Request(pool).run(effect, *args)
+
+
 class Keys(Keyspace):
     """The key operations of a client."""
 
     def __init__(self, pool: Pool) -> None:
-        super().__init__(lambda *args: Request(pool).run(*args))
+        super().__init__(functools.partial(_send_alone, pool))
         self._pool = pool
 
     async def timestamp(self) -> int:

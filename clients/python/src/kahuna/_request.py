@@ -14,7 +14,7 @@ from ._patience import CHECK_INTERVAL, CHECK_LEAD, REPEAT_LOCK, REPEAT_RELEASE, 
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
 from .errors import CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
-Arg = str | bytes | int
+Arg = str | bytes | int | float
 
 # A request blocks for one slice at most. Only a reply on its own connection shows that this
 # connection and its server still work, so a longer wait consists of several requests.
@@ -43,7 +43,9 @@ def encode(arg: Arg) -> bytes:
         return arg
     if isinstance(arg, int) and not isinstance(arg, bool):
         return b"%d" % arg
-    raise TypeError(f"cannot send a value of type {type(arg).__name__}; convert it to str, bytes or int")
+    if isinstance(arg, float):
+        return b"%r" % float(arg)
+    raise TypeError(f"cannot send a value of type {type(arg).__name__}; convert it to str, bytes, int or float")
 
 
 def decode(name: bytes) -> str:
@@ -72,6 +74,7 @@ def is_unsupported(error: KahunaError) -> bool:
 def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> KahunaError:
     """Convert the error of a connection. sent is whether the request may have reached the server."""
     text = str(error)
+    lease_lost = text.startswith("lease ") and (" has ended" in text or " has another holder" in text)
     failure: KahunaError
     if isinstance(error, BrokenError):
         failure = (UncertainError if sent else UnavailableError)(f"{address} did not answer: {text}")
@@ -81,7 +84,7 @@ def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> Kahu
         failure = UnavailableError(f"{address}: {text}")
     elif text.partition(" ")[0] == "CONFLICT":
         failure = ConflictError(text)
-    elif text.startswith("lease ") and (" has ended" in text or " has another holder" in text):
+    elif text.startswith("NOTHELD ") or lease_lost:
         failure = LostError(text)
     elif text.startswith("the ") and "was collected" in text:
         failure = CollectedError(text)

@@ -3,6 +3,7 @@
 import secrets
 from typing import Any
 
+from ._guard import check_write
 from ._pool import Pool
 from ._request import Arg, Effect, Request
 from .errors import UncertainError
@@ -63,7 +64,9 @@ class Sequence:
         await Request(self._pool).run(Effect.WRITE, "SEQALTER", self.name, *options)
 
     async def _next(self, key: str | None, *options: Arg) -> Any:
-        key = secrets.token_hex(16) if key is None else key
+        if key is None:
+            await check_write(self._pool, "SEQNEXT", self.name)
+            key = secrets.token_hex(16)
         try:
             return await Request(self._pool).run(Effect.IDEMPOTENT, "SEQNEXT", self.name, *options, "IDEM", key)
         except UncertainError as error:

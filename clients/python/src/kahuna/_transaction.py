@@ -10,13 +10,23 @@ from typing import Any, TypeVar
 
 from . import _clock
 from ._blocks import is_generator
+from ._guard import Guard, conflicting_keys, refusal
 from ._keys import Entry, Fence, Keyspace
 from ._lifetime import Lifetime
 from ._pool import Pool
 from ._renewal import Lease
-from ._request import Arg, Effect, Request, Session, decode, encode, millis
+from ._request import Arg, Effect, Request, Session, decode, encode, fields, millis
 from ._runtime import Event
-from .errors import CancelledError, ConditionError, ConflictError, KahunaError, UnavailableError, UncertainError
+from .errors import (
+    CancelledError,
+    ConditionError,
+    ConflictError,
+    KahunaError,
+    LostError,
+    ServerError,
+    UnavailableError,
+    UncertainError,
+)
 
 T = TypeVar("T")
 
@@ -34,10 +44,11 @@ class Transaction:
     Concurrent calls run one after the other. After a call has raised an error, the attempt cannot commit.
     """
 
-    def __init__(self, session: Session, start: int) -> None:
+    def __init__(self, session: Session, start: int, guard: Guard) -> None:
         self.start = start
         """The timestamp at which the attempt began."""
         self._session = session
+        self._guard = guard
         self._keys = Keyspace(lambda _, *args: self._send(*args))
         self._failure: Exception | None = None  # why the attempt cannot commit
         self._mutex = threading.Lock()  # guards the fields below
@@ -67,8 +78,12 @@ class Transaction:
     def delete(
         self, key: str, *, if_revision: int | None = None, if_held: Fence | None = None
     ) -> Coroutine[Any, Any, bool]:
-        """Delete a key, and return whether it existed. With a condition, an absent key is a ConditionError too."""
+        """Delete a key, and return whether it existed. With if_revision, an absent key is a ConditionError too."""
         return self._enqueue(lambda: self._delete(key, if_revision, if_held))
+
+    def assert_held(self, fence: Fence) -> Coroutine[Any, Any, None]:
+        """Make the transaction commit only while a hold has its lock. This call or the commit raises LostError."""
+        return self._enqueue(lambda: self._assert_held(fence))
 
     def call(self, command: str, *args: Arg) -> Coroutine[Any, Any, Any]:
         """Run any command on keys, locks or sequences. The reply is bytes, an int, None or a list."""
@@ -77,18 +92,43 @@ class Transaction:
     async def _delete(self, key: str, if_revision: int | None, if_held: Fence | None) -> bool:
         if await self._keys.delete(key, if_revision=if_revision, if_held=if_held):
             return True
-        if if_revision is not None or if_held is not None:
+        if if_revision is not None or (if_held is not None and not await self._is_held(if_held)):
             raise ConditionError(f"key {key!r} is absent or a condition for deleting it failed; nothing was changed")
         return False
+
+    async def _assert_held(self, fence: Fence) -> None:
+        await self._send("LOCKASSERT", fence.lock, fence.token)
+
+    async def _is_held(self, fence: Fence) -> bool:
+        """Report whether the hold certainly exists. Otherwise the attempt cannot commit."""
+        try:
+            await self._send("LOCKASSERT", *fence)
+        except ConflictError:
+            raise
+        except (LostError, ServerError):  # the cluster or the user may lack the command
+            return False
+        return True
 
     async def _send(self, command: Arg, *args: Arg) -> Any:
         name = decode(encode(command)).upper()
         if name in _STATEFUL or name.split() != [name]:  # redis-py splits a name at its spaces
             raise ValueError(f"a transaction cannot run {name!r}; pass one word that names a command on data")
+        keys = await conflicting_keys(self._session.pool, (name, *args), self._guard)
+        if keys and not name.startswith("EVAL"):
+            raise refusal(keys[0])
+        self._guard.record((name, *args))
         try:
-            return await self._session.send(name, *args)
+            revisions = {key: await self._revision(key) for key in keys}  # a script may only read them
+            reply = await self._session.send(name, *args)
+            for key, revision in revisions.items():
+                if await self._revision(key) != revision:
+                    raise refusal(key)
+            return reply
         except UncertainError as error:
             raise _aborted(error) from error.__cause__
+
+    async def _revision(self, key: bytes) -> int | None:
+        return fields(await self._session.send("KGET", key, "META") or []).get(b"revision")
 
     def _enqueue(self, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
         with self._mutex:
@@ -188,11 +228,13 @@ async def transact(
     # Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
     extensible = total_timeout is None and timeout is None and not pool.has_timeout
     pause = _PAUSE_FIRST
+    guard = Guard(pool)
     while True:
         with contextlib.closing(Session(pool, scope, timeout or 0)) as session:
-            tx = Transaction(session, await session.run(Effect.READ, "BEGIN", *options, deadline=deadline))
+            tx = Transaction(session, await session.run(Effect.READ, "BEGIN", *options, deadline=deadline), guard)
             try:
-                result = await tx._run(function)
+                with guard.attempt(tx.start, pessimistic):
+                    result = await tx._run(function)
                 await tx._commit()
                 return result
             except Exception:
