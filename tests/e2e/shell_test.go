@@ -74,8 +74,13 @@ func shellIfHeld(t *testing.T, s *framework.Server) {
 	single := []string{"lock", "a", "--db", "2", "--ttl", "1h", "--"}
 	nested := slices.Concat(single, []string{program, "lease", "--", program, "lock", "z z", "b", "--shared", "--ttl", "1h", "--"})
 	prints(t, s, "010011kept\n", 0, append(single, "sh", "-c", script, program, "a")...)
-	for _, taken := range []string{"a", "z z", "b"} {
-		prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
+	c := connect(t, s.Listen)
+	defer do(t, c, "ACL", "SETUSER", "default", "+@all")
+	for _, denied := range []string{"-lockinfo", "-lockassert"} { // Either command suffices.
+		do(t, c, "ACL", "SETUSER", "default", "+@all", denied)
+		for _, taken := range []string{"a", "z z", "b"} {
+			prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
+		}
 	}
 }
 

@@ -14,6 +14,9 @@ import (
 // errHoldEnded is the error of a fenced write that has found a hold missing.
 var errHoldEnded = errors.New("a hold has ended")
 
+// errCannotAssert means that the cluster or the user lacks LOCKASSERT.
+var errCannotAssert = errors.New("LOCKASSERT is not available")
+
 // fences returns the holds that --if-held requires, or nil without that flag.
 func (c *session) fences() ([]lockrun.Hold, error) {
 	if !c.Bool("if-held") {
@@ -35,7 +38,7 @@ func (c *session) fences() ([]lockrun.Hold, error) {
 }
 
 // writeFenced sends a KSET or KDEL that takes effect only if all holds exist at its commit. It returns the
-// integer reply, or 0 if nothing was changed. IFHELD takes one lock, so a transaction reads the others.
+// integer reply, or 0 if nothing was changed. IFHELD takes one lock, so a transaction checks the others.
 func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, error) {
 	if len(holds) > 0 {
 		write = append(write, "IFHELD", holds[0].Name, fmt.Sprint(holds[0].Token))
@@ -52,14 +55,20 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	pool := client.NewPool(c.options)
 	defer pool.Close()
 	var reply client.Reply
-	err := pool.Txn(ctx, func(tx *client.Tx) (err error) {
-		if err = checkHolds(ctx, tx, holds[1:]); err == nil {
-			reply, err = tx.Do(ctx, write...)
-		}
-		return err
-	})
+	writeAfter := func(check func(context.Context, *client.Tx, []lockrun.Hold) error) error {
+		return pool.Txn(ctx, func(tx *client.Tx) (err error) {
+			if err = check(ctx, tx, holds[1:]); err == nil {
+				reply, err = tx.Do(ctx, write...)
+			}
+			return err
+		})
+	}
+	err := writeAfter(assertHolds)
+	if errors.Is(err, errCannotAssert) {
+		err = writeAfter(readHolds)
+	}
 	switch {
-	case errors.Is(err, errHoldEnded):
+	case errors.Is(err, errHoldEnded), replyPrefix(err) == "NOTHELD":
 		return 0, nil
 	case errors.Is(err, context.DeadlineExceeded) && !client.Uncertain(err):
 		return 0, exit.With(exit.Unavailable, err)
@@ -67,8 +76,30 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	return reply.Int, clientFailure(hintTLS(&c.options, err))
 }
 
-// checkHolds returns errHoldEnded unless all holds exist.
-func checkHolds(ctx context.Context, tx *client.Tx, holds []lockrun.Hold) error {
+// replyPrefix returns the prefix of an error reply, and "" for any other error.
+func replyPrefix(err error) string {
+	if reply, ok := errors.AsType[*client.ServerError](err); ok {
+		return reply.Prefix()
+	}
+	return ""
+}
+
+// assertHolds makes the holds conditions of the commit.
+func assertHolds(ctx context.Context, tx *client.Tx, holds []lockrun.Hold) error {
+	for _, h := range holds {
+		err := tx.AssertHeld(ctx, h.Name, h.Token)
+		if prefix := replyPrefix(err); prefix == "ERR" || prefix == "NOPERM" {
+			return errCannotAssert
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readHolds returns errHoldEnded unless all holds exist. The commit then conflicts with any change of their locks.
+func readHolds(ctx context.Context, tx *client.Tx, holds []lockrun.Hold) error {
 	for _, h := range holds {
 		info, err := tx.Do(ctx, "LOCKINFO", h.Name)
 		if err != nil {
