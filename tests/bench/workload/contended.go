@@ -58,7 +58,7 @@ func newPipelineWorker(c *resp.Conn, steps []step, vary func([]step)) *pipelineW
 }
 
 // newHotMultiWorker returns a worker that sets a random key and increments a shared counter in one MULTI.
-func newHotMultiWorker(c *resp.Conn, rng *rand.Rand) load.Worker {
+func newHotMultiWorker(c *resp.Conn, rng *rand.Rand) *pipelineWorker {
 	isOK, isQueued := (*resp.Reply).IsOK, func(r *resp.Reply) bool { return r.Is("QUEUED") }
 	w := newPipelineWorker(c, []step{
 		{command: command("MULTI"), right: isOK},
@@ -71,6 +71,20 @@ func newHotMultiWorker(c *resp.Conn, rng *rand.Rand) load.Worker {
 	})
 	w.transaction = true
 	return w
+}
+
+// newAssertedMultiWorker adds LOCKASSERT to the transaction of newHotMultiWorker. All workers are the same owner.
+func newAssertedMultiWorker(c *resp.Conn, rng *rand.Rand) (load.Worker, error) {
+	var token resp.Reply
+	if err := c.Call(&token, "LOCK", "fence", "bench", "3600000"); err != nil {
+		return nil, err
+	}
+	w := newHotMultiWorker(c, rng)
+	assert, exec := w.steps[2], w.steps[3]
+	assert.command = command("LOCKASSERT", "fence", strconv.FormatInt(token.Int, 10))
+	exec.right, exec.nested = isArray(3), append(exec.nested, (*resp.Reply).IsOK)
+	w.steps = append(w.steps[:3], assert, exec)
+	return w, nil
 }
 
 // newHotScriptWorker returns a worker that increments two shared counters in a script.

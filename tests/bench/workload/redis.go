@@ -41,4 +41,6 @@ func (redisDialect) sequence(c *resp.Conn) load.Worker {
 }
 
 // supports is false for ordered scans, sequences and interactive transactions.
-func (redisDialect) supports(k Kind) bool { return k != Scan && k != Invoice && k != Pessimistic }
+func (redisDialect) supports(k Kind) bool {
+	return k != Scan && k != Invoice && k != AssertedMulti && k != Pessimistic
+}

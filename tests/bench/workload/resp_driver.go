@@ -95,6 +95,8 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 		return newLimiterWorker(c, rng, w.Pipeline)
 	case HotMulti:
 		return newHotMultiWorker(c, rng), nil
+	case AssertedMulti:
+		return newAssertedMultiWorker(c, rng)
 	case HotScript:
 		return newHotScriptWorker(c)
 	case Invoice:

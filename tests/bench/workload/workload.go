@@ -14,23 +14,24 @@ type Kind int
 // The kinds. Lock counts an acquire and its release as one operation; in the transactions one
 // operation writes two keys.
 const (
-	Set         Kind = iota // write one of Keys keys
-	Get                     // linearizable read of one of Keys keys
-	Lock                    // acquire and release a lock of the worker
-	Sequence                // next number of one counter that all workers share
-	TxnOneSlot              // two keys of the worker with one hash tag
-	TxnTwoSlots             // two keys of the worker in far apart hash slots
-	Scan                    // read ScanKeys keys in key order
-	GetExpiring             // Get of a key of the worker that has an expiry time
-	Limiter                 // a script that counts a request for one of Keys keys
-	Queue                   // push to a shared list, and pop from it
-	Stream                  // add to a shared stream, read in a consumer group, and acknowledge
-	HotMulti                // set one of Keys keys and increment a shared counter in one MULTI
-	HotScript               // a script that increments two shared counters
-	Invoice                 // a script that writes a new key, a shared sequence and a shared stream
-	SortedSet               // give a member of a large shared sorted set a new score
-	Pessimistic             // a transaction of the contention with the workload's ID
-	Recipe                  // the recipe with the workload's ID
+	Set           Kind = iota // write one of Keys keys
+	Get                       // linearizable read of one of Keys keys
+	Lock                      // acquire and release a lock of the worker
+	Sequence                  // next number of one counter that all workers share
+	TxnOneSlot                // two keys of the worker with one hash tag
+	TxnTwoSlots               // two keys of the worker in far apart hash slots
+	Scan                      // read ScanKeys keys in key order
+	GetExpiring               // Get of a key of the worker that has an expiry time
+	Limiter                   // a script that counts a request for one of Keys keys
+	Queue                     // push to a shared list, and pop from it
+	Stream                    // add to a shared stream, read in a consumer group, and acknowledge
+	HotMulti                  // set one of Keys keys and increment a shared counter in one MULTI
+	AssertedMulti             // HotMulti with LOCKASSERT of a lock that all workers use
+	HotScript                 // a script that increments two shared counters
+	Invoice                   // a script that writes a new key, a shared sequence and a shared stream
+	SortedSet                 // give a member of a large shared sorted set a new score
+	Pessimistic               // a transaction of the contention with the workload's ID
+	Recipe                    // the recipe with the workload's ID
 )
 
 // Keys and ValueBytes describe the default store. ScanKeys is how many keys one Scan reads.
@@ -50,7 +51,7 @@ type Workload struct {
 
 // CrossesPartitions reports whether one request or pipeline of the workload writes to several partitions.
 func (w Workload) CrossesPartitions() bool {
-	return w.Pipeline > 1 || slices.Contains([]Kind{TxnTwoSlots, HotMulti, HotScript, Invoice}, w.Kind)
+	return w.Pipeline > 1 || slices.Contains([]Kind{TxnTwoSlots, HotMulti, AssertedMulti, HotScript, Invoice}, w.Kind)
 }
 
 // IDs of the workloads.
@@ -70,6 +71,7 @@ const (
 	IDStream       = "stream"
 	IDLimiterPiped = "limiter-p16"
 	IDHotMulti     = "hot-multi"
+	IDAsserted     = "hot-multi-asserted"
 	IDHotScript    = "hot-script"
 	IDInvoice      = "invoice"
 	IDSortedSet    = "zadd"
@@ -91,6 +93,7 @@ func All(clients int) []Workload {
 		{ID: IDLimiter, Kind: Limiter, Clients: clients, Pipeline: 1},
 		{ID: IDLimiterPiped, Kind: Limiter, Clients: clients, Pipeline: 16},
 		{ID: IDHotMulti, Kind: HotMulti, Clients: clients, Pipeline: 1},
+		{ID: IDAsserted, Kind: AssertedMulti, Clients: clients, Pipeline: 1},
 		{ID: IDHotScript, Kind: HotScript, Clients: clients, Pipeline: 1},
 		{ID: IDInvoice, Kind: Invoice, Clients: clients, Pipeline: 1},
 		{ID: IDQueue, Kind: Queue, Clients: clients, Pipeline: 1},
@@ -114,6 +117,7 @@ var titles = map[Kind]string{
 	Scan: "scan of 100 keys", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
 	Queue: "RPUSH+LPOP pair", Stream: "XADD+XREADGROUP+XACK", SortedSet: "ZADD",
 	HotMulti: "MULTI with a shared counter", HotScript: "script on two hot keys", Invoice: "invoice script",
+	AssertedMulti: "MULTI with a shared counter and LOCKASSERT",
 }
 
 // Title names the workload in a table.
