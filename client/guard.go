@@ -4,30 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
 )
 
+// selfConflictsMax limits the attempts in a row that conflict with the function's own writes. Those that create missing
+// keys need a few.
+const selfConflictsMax = 3
+
 // guard refuses the writes that a transaction's function would repeat. If the function writes one of its transaction's keys
 // outside that transaction, the write commits at once and makes the attempt conflict. Each further attempt would do the same.
-//
-// A guard asks for the keys of a command only if an argument recurs.
 type guard struct {
 	pool *Pool
 	// outer is the guard of the surrounding transaction, or nil.
 	outer *guard
 
 	mu sync.Mutex
-	// start is the timestamp of the attempt while its function is running, and otherwise 0.
-	start int64
-	// bypassed is set if this attempt's function has sent a command around the transaction.
-	bypassed bool
-	// commands are those that are not in byArgument yet.
-	commands [][]string
+	// start is the timestamp of the last attempt, and running is set during its function.
+	start   int64
+	running bool
+	usage   usage
+	// outside has the commands that this attempt has allowed.
+	outside       [][]string
+	selfConflicts int
+}
+
+// usage holds the commands of one attempt. It asks for the keys of a command only if an argument recurs.
+type usage struct {
+	unindexed []*usedCommand
 	// byArgument has, for each argument, one command for each place in which it has occurred.
-	byArgument map[string]map[place][]string
+	byArgument map[string]map[place]*usedCommand
+}
+
+type usedCommand struct {
+	args []string
+	keys map[string]bool // the result of keysOf, or nil
 }
 
 // place is the position of an argument in a command with a name.
@@ -44,57 +56,27 @@ func guardOf(ctx context.Context, p *Pool) *guard {
 	return g
 }
 
-// begin precedes the function of an attempt. A write before the key's first use makes an optimistic attempt conflict too.
-// Only the next one can refuse it, so it keeps the commands.
-func (g *guard) begin(start int64, pessimistic bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if pessimistic || !g.bypassed {
-		g.commands, g.byArgument = nil, map[string]map[place][]string{}
+// run calls the function of an attempt.
+func (g *guard) run(tx *Tx, fn func(*Tx) error) error {
+	setRunning := func(running bool) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.start, g.running = tx.start, running
 	}
-	g.start, g.bypassed = start, false
-}
-
-func (g *guard) end() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.start = 0
+	setRunning(true)
+	defer setRunning(false)
+	return fn(tx)
 }
 
 // record notes a command of the transaction.
-func (g *guard) record(args []string) {
+func (g *guard) record(args ...string) {
 	command := withUpperName(args)
 	historical := command[0] == "KGET" && optionIndex(command, "ASOF", 2) >= 0
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !historical && !concernsLocks(command) {
-		g.commands = append(g.commands, command)
+		g.usage.unindexed = append(g.usage.unindexed, &usedCommand{args: command})
 	}
-}
-
-// bypass notes a command outside the transaction. It returns the running attempt's commands that share an argument with it.
-func (g *guard) bypass(command []string) (start int64, sharing map[string][][]string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.start == 0 {
-		return 0, nil
-	}
-	for _, recorded := range g.commands {
-		for position, arg := range recorded[1:] {
-			if g.byArgument[arg] == nil {
-				g.byArgument[arg] = map[place][]string{}
-			}
-			g.byArgument[arg][place{recorded[0], position}] = recorded
-		}
-	}
-	g.commands, g.bypassed = nil, true
-	sharing = map[string][][]string{}
-	for _, arg := range command[1:] {
-		if commands := g.byArgument[arg]; commands != nil {
-			sharing[arg] = slices.Collect(maps.Values(commands))
-		}
-	}
-	return g.start, sharing
 }
 
 // check returns an error if a command may write a key that the transaction, or one around it, has used. g may be nil.
@@ -106,65 +88,117 @@ func (g *guard) check(ctx context.Context, args ...string) error {
 		return err
 	}
 	command := withUpperName(args)
-	start, sharing := g.bypass(command)
-	if len(sharing) == 0 || concernsLocks(command) || takesEffectOnce(command) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.running || concernsLocks(command) || takesEffectOnce(command) {
 		return nil
 	}
-	_, written, err := g.keysOf(ctx, command)
-	for _, name := range written {
-		used, err := g.anyUses(ctx, sharing[name], name, concernsSequence(command))
-		if err != nil {
-			return err
-		}
-		if used && (concernsSequence(command) || !g.wasMissing(ctx, name, start)) {
-			return fmt.Errorf("the surrounding transaction uses %q, so each of its attempts would repeat this write; use its tx instead", name)
+	names, err := g.usage.writtenBy(ctx, g.pool, command)
+	for _, name := range names {
+		if concernsSequence(command) || g.exists(ctx, name, "ASOF", decimal(g.start)) {
+			return fmt.Errorf("the surrounding transaction uses %q, so this write could conflict with each of its attempts; "+
+				"use its tx instead, or write after it has ended", name)
 		}
 	}
+	g.outside = append(g.outside, command)
 	return err
 }
 
-func (g *guard) anyUses(ctx context.Context, commands [][]string, name string, sequence bool) (bool, error) {
-	for _, command := range commands {
-		if concernsSequence(command) != sequence {
-			continue
+// prepareRetry finds the writes that preceded their key's first use, and makes the next attempt refuse them.
+func (g *guard) prepareRetry(ctx context.Context, optimisticConflict bool) error {
+	used, outside, cause := g.usage, g.outside, "" // No check changes them between attempts.
+	g.usage, g.outside = usage{}, nil
+	if !optimisticConflict {
+		outside = nil
+	}
+	for _, command := range outside {
+		names, err := used.writtenBy(ctx, g.pool, command)
+		if err != nil {
+			return err
 		}
-		if keys, _, err := g.keysOf(ctx, command); err != nil || slices.Contains(keys, name) {
-			return err == nil, err
+		for _, name := range names {
+			switch {
+			case concernsSequence(command):
+				g.record("SEQGET", name)
+			case g.exists(ctx, name) || g.exists(ctx, name, "ASOF", decimal(g.start)):
+				g.record("KGET", name)
+			default:
+				continue
+			}
+			cause = name
 		}
 	}
-	return false, nil
-}
-
-func (g *guard) wasMissing(ctx context.Context, key string, at int64) bool {
-	_, err := g.pool.GetAt(ctx, key, at)
-	return errors.Is(err, ErrNotFound)
-}
-
-// keysOf returns the keys of a command, and those that it may write.
-func (g *guard) keysOf(ctx context.Context, command []string) (keys, written []string, err error) {
-	switch command[0] {
-	case "KGET":
-		return command[1:2], nil, nil
-	case "KSET", "KDEL":
-		return command[1:2], command[1:2], nil
+	g.selfConflicts++
+	if cause == "" {
+		g.selfConflicts = 0
 	}
-	r, err := g.pool.call(ctx, true, append([]string{"COMMAND", "GETKEYSANDFLAGS"}, command...)...)
+	if g.selfConflicts < selfConflictsMax {
+		return nil
+	}
+	return fmt.Errorf("%d attempts conflicted with the function's writes outside the transaction, such as %q, which stay in effect; "+
+		"use its tx instead", selfConflictsMax, cause)
+}
+
+func (g *guard) exists(ctx context.Context, key string, options ...string) bool {
+	_, err := g.pool.read(ctx, key, options...)
+	return !errors.Is(err, ErrNotFound)
+}
+
+// writtenBy returns the used keys or sequences that another command may write.
+func (u *usage) writtenBy(ctx context.Context, p *Pool, command []string) (names []string, err error) {
+	u.index()
+	if !slices.ContainsFunc(command[1:], func(arg string) bool { return u.byArgument[arg] != nil }) {
+		return nil, nil
+	}
+	keys, err := keysOf(ctx, p, command)
+	for name, written := range keys {
+		for _, used := range u.byArgument[name] {
+			if written && used.keys == nil && err == nil {
+				used.keys, err = keysOf(ctx, p, used.args)
+			}
+			if _, isKey := used.keys[name]; written && isKey && concernsSequence(used.args) == concernsSequence(command) {
+				names = append(names, name)
+				break
+			}
+		}
+	}
+	return names, err
+}
+
+func (u *usage) index() {
+	if u.byArgument == nil {
+		u.byArgument = map[string]map[place]*usedCommand{}
+	}
+	for _, used := range u.unindexed {
+		for position, arg := range used.args[1:] {
+			if u.byArgument[arg] == nil {
+				u.byArgument[arg] = map[place]*usedCommand{}
+			}
+			u.byArgument[arg][place{used.args[0], position}] = used
+		}
+	}
+	u.unindexed = nil
+}
+
+// keysOf returns the keys of a command, and whether it may write each.
+func keysOf(ctx context.Context, p *Pool, command []string) (map[string]bool, error) {
+	if writes := command[0] == "KSET" || command[0] == "KDEL"; writes || command[0] == "KGET" {
+		return map[string]bool{command[1]: writes}, nil
+	}
+	keys := map[string]bool{}
+	r, err := p.call(ctx, true, append([]string{"COMMAND", "GETKEYSANDFLAGS"}, command...)...)
 	switch {
 	case serverErrorHas(err, "NOPERM "):
-		return command[1:2], nil, nil
+		keys[command[1]] = false
 	case serverErrorHas(err, "ERR ") && !Unchanged(err): // The command has no keys.
-		return nil, nil, nil
 	case err != nil:
-		return nil, nil, withoutEffect(err)
+		return nil, withoutEffect(err)
 	}
 	for _, entry := range r.Parts {
 		key, flags := entry.Parts[0].Text, entry.Parts[1].Parts
-		keys = append(keys, key)
-		if !slices.ContainsFunc(flags, func(flag Reply) bool { return flag.Text == "RO" }) {
-			written = append(written, key)
-		}
+		keys[key] = keys[key] || !slices.ContainsFunc(flags, func(flag Reply) bool { return flag.Text == "RO" })
 	}
-	return keys, written, nil
+	return keys, nil
 }
 
 func withUpperName(args []string) []string {
@@ -194,6 +228,8 @@ func takesEffectOnce(command []string) bool {
 		return optionIndex(command, "NX", 3) >= 0 || revision >= 0 && command[revision+1] == "0"
 	case "SEQNEXT":
 		return optionIndex(command, "IDEM", 2) >= 0
+	case "GETEX":
+		return len(command) == 2
 	case "SETNX", "MSETNX", "HSETNX", "SEQCREATE":
 		return true
 	}

@@ -84,6 +84,9 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
 			return interrupted(ctx, err)
 		}
+		if err := g.prepareRetry(ctx, conflict(err) && !o.Pessimistic); err != nil {
+			return err
+		}
 	}
 }
 
@@ -126,9 +129,7 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 		}
 		tx.failed = cmp.Or(tx.failed, errTxDone)
 	}()
-	tx.guard.begin(tx.start, tx.o.Pessimistic)
-	defer tx.guard.end()
-	err = fn(tx)
+	err = tx.guard.run(tx, fn)
 	if err == nil {
 		err = cmp.Or(tx.rejected, ctx.Err())
 	}
@@ -238,7 +239,7 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 		tx.rejected = cmp.Or(tx.rejected, err)
 		return Reply{}, err
 	}
-	tx.guard.record(args)
+	tx.guard.record(args...)
 	r, err := tx.exchange(ctx, args...)
 	if !aborted(err) && !Uncertain(err) {
 		return r, tx.reject(err)

@@ -3,17 +3,15 @@
 // If the function writes one of its transaction's keys outside that transaction, the write commits at once and makes the
 // attempt conflict. Each further attempt would do the same.
 
-import { AsyncLocalStorage } from "node:async_hooks";
+import { callerMarks, mayBeMarked, runMarkedFunction } from "./caller.js";
 import { ServerError } from "./errors.js";
 import { Request } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./pool.js").Pool} Pool */
 
-/** @type {AsyncLocalStorage<Guard[]>} */
-const running = new AsyncLocalStorage();
-/** The number of running functions. Before Node.js 24, an enabled storage slows down all promises of the process. */
-let functions = 0;
+/** The attempts in a row that may conflict with the function's own writes. Those that create missing keys need a few. */
+const SELF_CONFLICTS_MAX = 3;
 
 /** @type {(arg: Value) => string} */
 const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg))).toString("latin1");
@@ -21,6 +19,8 @@ const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg)))
 const concernsLocks = ([name]) => /^(LOCK|UNLOCK|LEASE)/.test(String(name));
 /** @type {(command: Value[]) => boolean} */
 const concernsSequence = ([name]) => String(name).startsWith("SEQ");
+/** @type {(command: Value[]) => boolean} */
+export const isScript = ([name]) => String(name).startsWith("EVAL");
 /** @type {(command: Value[], first: number) => string[]} */
 const optionsOf = (command, first) => command.slice(first).map((arg) => String(arg).toUpperCase());
 
@@ -32,6 +32,7 @@ function takesEffectOnce(command) {
   const name = String(command[0]);
   if (name === "SET" || name === "KSET") return optionsOf(command, 3).some((word, i, all) => word === "NX" || (word === "IFREV" && all[i + 1] === "0"));
   if (name === "SEQNEXT") return optionsOf(command, 2).includes("IDEM");
+  if (name === "GETEX") return command.length === 2;
   return /^([MH]?SETNX|SEQCREATE)$/.test(name);
 }
 
@@ -55,34 +56,74 @@ async function keysOf(pool, command) {
   return [{ key: command[1], written }];
 }
 
-/** What one attempt of a transaction has used. It asks for the keys of a command only if an argument recurs. */
-export class Guard {
-  /** Whether the function of another transaction has begun this one. */
-  nested = false;
-  #pool;
-  /** The timestamp of the attempt while its function is running, and otherwise 0n. */
-  #start = 0n;
-  /** Whether the function has sent a command around the transaction. */
-  #bypassed = false;
-  /**
-   * The commands that are not in #byArgument yet.
-   * @type {Value[][]}
-   */
-  #commands = [];
+/** The commands of one attempt. It asks for the keys of a command only if an argument recurs. */
+class Usage {
+  /** @type {Value[][]} */
+  unindexed = [];
   /**
    * For each argument, one command for each name and position with which it has occurred.
    * @type {Map<string, Map<string, Value[]>>}
    */
   #byArgument = new Map();
+  /** @type {Map<Value[], Set<string>>} */
+  #keys = new Map();
 
   /**
-   * A write before the key's first use makes an optimistic attempt conflict too. Only the next one can refuse it.
    * @param {Pool} pool
-   * @param {Guard} [previous] that of the last optimistic attempt
+   * @param {Value[]} command
+   * @returns {Promise<Value[]>} the used keys or sequences that another command may write
    */
-  constructor(pool, previous) {
+  async writtenBy(pool, command) {
+    for (const used of this.unindexed.splice(0)) {
+      for (const [position, arg] of used.slice(1).map(bytesOf).entries()) {
+        const commands = this.#byArgument.get(arg) ?? new Map();
+        this.#byArgument.set(arg, commands.set(`${used[0]} ${position}`, used));
+      }
+    }
+    if (!command.slice(1).some((arg) => this.#byArgument.has(bytesOf(arg)))) return [];
+    const names = [];
+    for (const { key, written } of await keysOf(pool, command)) {
+      if (written && (await this.#has(pool, bytesOf(key), concernsSequence(command)))) names.push(key);
+    }
+    return names;
+  }
+
+  /**
+   * @param {Pool} pool
+   * @param {string} name the result of bytesOf
+   * @param {boolean} sequence
+   * @returns {Promise<boolean>}
+   */
+  async #has(pool, name, sequence) {
+    for (const used of this.#byArgument.get(name)?.values() ?? []) {
+      const keys = this.#keys.get(used) ?? new Set((await keysOf(pool, used)).map(({ key }) => bytesOf(key)));
+      this.#keys.set(used, keys);
+      if (concernsSequence(used) === sequence && keys.has(name)) return true;
+    }
+    return false;
+  }
+}
+
+/** Compares the attempts of one transaction with the commands that its function sends around it. */
+export class Guard {
+  #pool;
+  #running = false;
+  #start = 0n;
+  #usage = new Usage();
+  /**
+   * The commands that this attempt has allowed.
+   * @type {Value[][]}
+   */
+  #outside = [];
+  #selfConflicts = 0;
+
+  /**
+   * @param {Pool} pool
+   * @param {Guard[]} outer those of the transactions whose functions await this one
+   */
+  constructor(pool, outer) {
     this.#pool = pool;
-    if (previous && previous.#bypassed) this.#byArgument = previous.#index();
+    this.outer = outer;
   }
 
   /**
@@ -92,16 +133,12 @@ export class Guard {
    * @returns {Promise<T>}
    */
   async run(start, work) {
-    const outer = (running.getStore() ?? []).filter((guard) => guard.#start !== 0n);
-    this.nested = outer.length > 0;
     this.#start = start;
-    functions++;
+    this.#running = true;
     try {
-      return await running.run([...outer, this], work);
+      return await runMarkedFunction([...this.outer, this], work);
     } finally {
-      this.#start = 0n;
-      functions--;
-      if (functions === 0) running.disable();
+      this.#running = false;
     }
   }
 
@@ -112,76 +149,73 @@ export class Guard {
    */
   record(command) {
     const historical = command[0] === "KGET" && optionsOf(command, 2).includes("ASOF");
-    if (!historical && !concernsLocks(command)) this.#commands.push(command);
-  }
-
-  /** @returns {Map<string, Map<string, Value[]>>} #byArgument with all commands */
-  #index() {
-    for (const command of this.#commands.splice(0)) {
-      for (const [position, arg] of command.slice(1).map(bytesOf).entries()) {
-        const commands = this.#byArgument.get(arg) ?? new Map();
-        this.#byArgument.set(arg, commands.set(`${command[0]} ${position}`, command));
-      }
-    }
-    return this.#byArgument;
+    if (!historical && !concernsLocks(command)) this.#usage.unindexed.push(command);
   }
 
   /**
-   * @param {string} name the result of bytesOf
-   * @param {boolean} sequence
-   * @returns {Promise<boolean>}
+   * Forgets the commands. A connection that the function has opened keeps the guard in its context.
+   * @returns {void}
    */
-  async #hasUsed(name, sequence) {
-    for (const command of this.#byArgument.get(name)?.values() ?? []) {
-      if (concernsSequence(command) === sequence && (await keysOf(this.#pool, command)).some(({ key }) => bytesOf(key) === name)) return true;
+  clear() {
+    this.#usage = new Usage();
+    this.#outside = [];
+  }
+
+  /**
+   * Finds the writes that preceded their key's first use, and makes the next attempt refuse them.
+   * @param {boolean} optimisticConflict
+   * @returns {Promise<void>}
+   */
+  async prepareRetry(optimisticConflict) {
+    const usage = this.#usage;
+    const outside = optimisticConflict ? this.#outside : [];
+    this.clear();
+    let cause;
+    for (const command of outside) {
+      const sequence = concernsSequence(command);
+      for (const name of await usage.writtenBy(this.#pool, command)) {
+        if (sequence || (await this.#exists(name)) || (await this.#exists(name, "ASOF", this.#start))) {
+          this.record([sequence ? "SEQGET" : "KGET", name]);
+          cause = JSON.stringify(String(name));
+        }
+      }
     }
-    return false;
+    this.#selfConflicts = cause ? this.#selfConflicts + 1 : 0;
+    if (this.#selfConflicts < SELF_CONFLICTS_MAX) return;
+    throw new TypeError(
+      `${SELF_CONFLICTS_MAX} attempts conflicted with the function's writes outside the transaction, such as ${cause}, which stay in effect; use its tx instead`,
+    );
   }
 
   /**
    * @param {Value} key
-   * @param {bigint} at
+   * @param {...Value} options
    * @returns {Promise<boolean>}
    */
-  async #wasMissing(key, at) {
+  async #exists(key, ...options) {
     try {
-      return (await new Request(this.#pool).run("read", ["KGET", key, "META", "ASOF", at])) === null;
+      return (await new Request(this.#pool).run("read", ["KGET", key, "META", ...options])) !== null;
     } catch (error) {
-      if (error instanceof ServerError) return false;
+      if (error instanceof ServerError) return true;
       throw error;
     }
   }
 
   /**
-   * @param {Value[]} command
-   * @returns {Promise<Value[]>}
-   */
-  async #conflicts(command) {
-    this.#bypassed = true;
-    const start = this.#start;
-    const known = this.#index();
-    if (concernsLocks(command) || takesEffectOnce(command) || !command.slice(1).some((arg) => known.has(bytesOf(arg)))) return [];
-    const sequence = concernsSequence(command);
-    const keys = [];
-    for (const { key, written } of await keysOf(this.#pool, command)) {
-      const used = written && (await this.#hasUsed(bytesOf(key), sequence));
-      if (used && (sequence || !(await this.#wasMissing(key, start)))) keys.push(key);
-    }
-    return this.#start === 0n ? [] : keys; // A function that has ended did not await this write.
-  }
-
-  /**
-   * Returns the keys that a command must not write, because a transaction around it, or around own, has used them.
+   * Returns the keys that a command must not write, because the transactions around it have used them.
+   * @param {Guard[]} guards
    * @param {Pool} pool
    * @param {Value[]} command
-   * @param {Guard} [own]
    * @returns {Promise<Value[]>}
    */
-  static async conflictingKeys(pool, command, own) {
+  static async conflictingKeys(guards, pool, command) {
+    if (concernsLocks(command) || takesEffectOnce(command)) return [];
     const keys = [];
-    for (const guard of running.getStore() ?? []) {
-      if (guard === own) break;
-      if (guard.#pool === pool && guard.#start !== 0n) keys.push(...(await guard.#conflicts(command)));
+    for (const guard of guards.filter((guard) => guard.#pool === pool && guard.#running)) {
+      for (const key of await guard.#usage.writtenBy(pool, command)) {
+        if (concernsSequence(command) || (await guard.#exists(key, "ASOF", guard.#start))) keys.push(key);
+      }
+      if (keys.length === 0 && !isScript(command)) guard.#outside.push(command); // A script may only read.
     }
     return keys;
   }
@@ -189,7 +223,9 @@ export class Guard {
 
 /** @type {(key: Value) => TypeError} */
 export const refusal = (key) =>
-  new TypeError(`the surrounding transaction uses ${JSON.stringify(String(key))}, so each of its attempts would repeat this write; use its tx instead`);
+  new TypeError(
+    `the surrounding transaction uses ${JSON.stringify(String(key))}, so this write could conflict with each of its attempts; use its tx instead, or write after it has ended`,
+  );
 
 /**
  * Calls send for a write that belongs to no transaction, or throws its refusal.
@@ -199,7 +235,7 @@ export const refusal = (key) =>
  * @returns {Promise<any>}
  */
 export async function guarded(pool, command, send) {
-  const keys = running.getStore() ? await Guard.conflictingKeys(pool, command) : [];
+  const keys = mayBeMarked() ? await Guard.conflictingKeys(await callerMarks(), pool, command) : [];
   if (keys.length > 0) throw refusal(keys[0]);
   return send();
 }

@@ -1,9 +1,10 @@
 // Transactions.
 
 import { types } from "node:util";
+import { callerMarks, mayBeMarked } from "./caller.js";
 import { now } from "./clock.js";
 import { ConditionError, ConflictError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
-import { Guard, refusal } from "./guard.js";
+import { Guard, isScript, refusal } from "./guard.js";
 import { Keyspace } from "./keys.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
@@ -259,7 +260,7 @@ export class Attempt {
   async send(args) {
     this.#guard.record(args);
     try {
-      return await (this.#guard.nested ? this.#exchangeNested(args) : this.#exchange(args));
+      return await (this.#guard.outer.length > 0 ? this.#exchangeNested(args) : this.#exchange(args));
     } catch (error) {
       this.#signal.throwIfAborted();
       throw error instanceof UncertainError ? aborted(error) : error;
@@ -272,11 +273,11 @@ export class Attempt {
    * @returns {Promise<any>}
    */
   async #exchangeNested(args) {
-    const keys = await Guard.conflictingKeys(this.#pool, args, this.#guard);
-    if (keys.length > 0 && !String(args[0]).startsWith("EVAL")) throw refusal(keys[0]);
-    const before = await this.#revisions(keys); // A script may only read them.
+    const keys = await Guard.conflictingKeys(this.#guard.outer, this.#pool, args);
+    if (keys.length > 0 && !isScript(args)) throw refusal(keys[0]);
+    const before = await this.#versions(keys); // A script may only read them.
     const reply = await this.#exchange(args);
-    const changed = (await this.#revisions(keys)).findIndex((revision, i) => revision !== before[i]);
+    const changed = (await this.#versions(keys)).findIndex((version, i) => version !== before[i]);
     if (changed >= 0) throw refusal(keys[changed]);
     return reply;
   }
@@ -285,10 +286,10 @@ export class Attempt {
    * @param {Value[]} keys
    * @returns {Promise<(bigint | undefined)[]>}
    */
-  async #revisions(keys) {
-    const revisions = [];
-    for (const key of keys) revisions.push(fields((await this.#exchange(["KGET", key, "META"])) ?? []).revision);
-    return revisions;
+  async #versions(keys) {
+    const versions = [];
+    for (const key of keys) versions.push(fields((await this.#exchange(["KGET", key, "META"])) ?? []).timestamp);
+    return versions;
   }
 
   /**
@@ -370,18 +371,17 @@ export async function transact(pool, work, options) {
   let deadline = now() + totalTimeoutMs;
   // Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
   let extensible = options.totalTimeoutMs === undefined && options.timeoutMs === undefined && !pool.hasTimeout;
+  const guard = new Guard(pool, mayBeMarked() ? await callerMarks() : []);
   const scope = new Lifetime(pool.lifetime, signal);
-  /** @type {Guard | undefined} */
-  let guard;
   try {
     for (let pause = PAUSE_FIRST_MS; ; pause = Math.min(2 * pause, PAUSE_MAX_MS)) {
-      guard = new Guard(pool, pessimistic ? undefined : guard);
       const attempt = new Attempt(pool, scope, options.timeoutMs ?? 0, guard);
       try {
         return await attempt.run(work, begin, deadline);
       } catch (error) {
         // The function may have wrapped or replaced the error, or got it from another request.
         if (!attempt.repeatable) throw error;
+        await guard.prepareRetry(!attempt.unavailable && !pessimistic);
         if (extensible && attempt.unavailable) {
           extensible = false;
           deadline = now() + totalTimeoutMs;
@@ -392,6 +392,7 @@ export async function transact(pool, work, options) {
       }
     }
   } finally {
+    guard.clear();
     scope.end(null);
   }
 }

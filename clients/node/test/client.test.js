@@ -287,7 +287,8 @@ test("a function repeats no write", async () => {
   await operator.mset(stock, 9, other, 0);
   for (const helper of [
     () => hold.set(stock, 8),
-    () => client.delete(stock),
+    async () => client.delete(stock),
+    () => Promise.all([sleep(1).then(async () => (async () => client.set(stock, 8))())]).finally(() => {}),
     () => client.sequence(invoices).next(),
     nested("MSET", other, 1, Buffer.from(stock), 8),
     nested(...script, "DECR"),
@@ -316,4 +317,11 @@ test("a function repeats no write", async () => {
     return otherTask;
   });
   assert.equal(await operator.get(stock), "7");
+  let queued; // A timer, or a job of a shared queue, inherits the function's context.
+  await order(() => (queued ??= new Promise((done) => setTimeout(() => client.set(stock, 6).catch(() => {}).then(() => done())))));
+  assert.equal(await operator.get(stock), "6");
+
+  let attempts = 0;
+  await assert.rejects(client.transaction(async (tx) => [await client.set(stock + ++attempts, 1), await tx.set(stock + attempts, 2)]), /stay in effect/);
+  assert.equal(attempts, 3);
 });

@@ -102,6 +102,7 @@ class Threads(unittest.TestCase):
             client.sequence(invoices).next,
             nested("MSET", other, 1, stock.encode(), 8),
             nested(*script, "DECR"),
+            nested("EVAL", "redis.call('EXPIRE', KEYS[1], 99)", 1, stock),
         ):
             for pessimistic in False, True:
                 self.assertRaisesRegex(RuntimeError, "use its tx", order, helper, pessimistic)
@@ -120,12 +121,36 @@ class Threads(unittest.TestCase):
             client.transaction(lambda tx: (nested("DECR", stock)(), tx.get(stock), tx.set(other, 1)))
         self.assertEqual(client.get(stock).text, "8")
 
+    def test_writes_before_the_first_use(self):
+        def write_both(distance):
+            def work(tx):
+                attempt = operator("INCR", self.name)
+                self.client.set(f"{self.name}{attempt}", 1)
+                tx.set(f"{self.name}{attempt + distance}", 2)
+                if distance and attempt < 9:
+                    operator("INCR", f"{self.name}{attempt + distance}")
+
+            self.client.transaction(work)
+
+        self.assertRaisesRegex(RuntimeError, "3 attempts .* stay in effect", write_both, 0)
+        self.assertEqual(self.client.get(self.name).text, "3")
+        write_both(1)  # each attempt writes a key that only its predecessor has used
+
+    def test_keys_of_a_command_are_requested_once(self):
+        def work(tx):
+            tx.call("RPUSH", self.name + "list", *[self.name] * 100)
+            self.client.set(self.name, 1)
+
+        with mock.patch("kahuna._guard._keys_of", wraps=kahuna._guard._keys_of) as keys_of:
+            self.client.transaction(work)
+        self.assertEqual(keys_of.call_count, 2)
+
     def test_other_threads_and_tasks_may_write(self):
         async def main():
             async def work(tx):
                 await tx.get(self.name)
                 await asyncio.create_task(client.set(self.name, 2))
-                await client.set(self.name, 3)
+                await client.transaction(lambda inner: asyncio.gather(inner.set(self.name, 3)))
 
             async with kahuna.aio.Client(ADDR, timeout=PATIENCE) as client:
                 await client.transaction(work)

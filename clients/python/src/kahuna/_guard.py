@@ -15,7 +15,10 @@ from ._pool import Pool
 from ._request import Arg, Effect, Request, decode, encode
 from .errors import ServerError
 
-_Command = list[bytes]
+_Command = tuple[bytes, ...]
+
+# The attempts in a row that may conflict with the function's own writes. Those that create missing keys need a few.
+_SELF_CONFLICTS_MAX = 3
 
 _running: ContextVar[tuple["Guard", ...]] = ContextVar("kahuna transactions", default=())
 
@@ -46,6 +49,8 @@ def _takes_effect_once(command: _Command) -> bool:
         return b"NX" in options or (b"IFREV", b"0") in itertools.pairwise(options)
     if command[0] == b"SEQNEXT":
         return _has_option(command, b"IDEM", 2)
+    if command[0] == b"GETEX":
+        return not command[2:]
     return command[0] in (b"SETNX", b"MSETNX", b"HSETNX", b"SEQCREATE")
 
 
@@ -61,24 +66,51 @@ async def _keys_of(pool: Pool, command: _Command) -> list[tuple[bytes, bool]]:
     return [(command[1], command[0] in (b"KSET", b"KDEL"))]
 
 
-class Guard:
-    """What the attempts of one transaction have used. It asks for the keys of a command only if an argument recurs."""
+class _Usage:
+    """The commands of one attempt. It asks for the keys of a command only if an argument recurs."""
 
     def __init__(self, pool: Pool) -> None:
+        self.pool = pool
+        self.unindexed: list[_Command] = []
+        # For each argument, one command for each name and position with which it has occurred.
+        self._by_argument: dict[bytes, dict[tuple[bytes, int], _Command]] = {}
+        self._keys: dict[int, dict[bytes, bool]] = {}  # by the id of such a command
+
+    async def written_by(self, command: _Command) -> list[bytes]:
+        """Return the used keys or sequences that another command may write."""
+        while self.unindexed:
+            used = self.unindexed.pop()
+            for position, arg in enumerate(used[1:]):
+                self._by_argument.setdefault(arg, {}).setdefault((used[0], position), used)
+        if self._by_argument.keys().isdisjoint(command[1:]):
+            return []
+        keys = await _keys_of(self.pool, command)
+        return [name for name, written in keys if written and await self._has(name, _concerns_sequence(command))]
+
+    async def _has(self, name: bytes, sequence: bool) -> bool:
+        for used in list(self._by_argument.get(name, {}).values()):
+            if id(used) not in self._keys:
+                self._keys[id(used)] = dict(await _keys_of(self.pool, used))
+            if _concerns_sequence(used) == sequence and name in self._keys[id(used)]:
+                return True
+        return False
+
+
+class Guard:
+    """Compares the attempts of one transaction with the commands that its function sends around it."""
+
+    def __init__(self, pool: Pool) -> None:
+        self.outer = _enclosing(pool)
         self._pool = pool
         self._caller: object = None  # None unless the function is running
         self._start = 0
-        self._bypassed = False  # whether this attempt's function has sent a command around the transaction
-        # For each argument, one command for each name and position with which it has occurred.
-        self._commands: dict[bytes, dict[tuple[bytes, int], _Command]] = {}
+        self._usage = _Usage(pool)
+        self._outside: list[_Command] = []  # the commands that this attempt has allowed
+        self._self_conflicts = 0
 
     @contextlib.contextmanager
-    def attempt(self, start: int, pessimistic: bool) -> Iterator[None]:
+    def attempt(self, start: int) -> Iterator[None]:
         """Mark the time in which the function runs."""
-        # A write before the key's first use makes an optimistic attempt conflict too. Only the next one can refuse it.
-        if pessimistic or not self._bypassed:
-            self._commands = {}
-        self._bypassed = False
         self._start = start
         self._caller = _caller()
         outer = _running.get()
@@ -91,55 +123,68 @@ class Guard:
 
     def record(self, args: Sequence[Arg]) -> None:
         """Note a command of the transaction."""
-        command = [encode(arg) for arg in args]
+        command = tuple(map(encode, args))
         historical = command[0] == b"KGET" and _has_option(command, b"ASOF", 2)
         if not historical and not _concerns_locks(command):
-            for position, arg in enumerate(command[1:]):
-                self._commands.setdefault(arg, {})[command[0], position] = command
+            self._usage.unindexed.append(command)
 
-    async def _has_used(self, name: bytes, sequence: bool) -> bool:
-        for command in list(self._commands.get(name, {}).values()):
-            if _concerns_sequence(command) == sequence and name in dict(await _keys_of(self._pool, command)):
-                return True
-        return False
+    def close(self) -> None:
+        """Forget the commands. A task that the function has started keeps the guard in its context."""
+        self._usage = _Usage(self._pool)
+        self._outside = []
 
-    async def _was_missing(self, key: bytes) -> bool:
+    async def prepare_retry(self, optimistic_conflict: bool) -> None:
+        """Find the writes that preceded their key's first use, and make the next attempt refuse them."""
+        usage, outside = self._usage, self._outside if optimistic_conflict else []
+        self.close()
+        cause = None
+        for command in outside:
+            sequence = _concerns_sequence(command)
+            for name in await usage.written_by(command):
+                if sequence or await self._exists(name) or await self._exists(name, "ASOF", self._start):
+                    self.record(("SEQGET" if sequence else "KGET", name))
+                    cause = name
+        self._self_conflicts = 0 if cause is None else self._self_conflicts + 1
+        if cause is not None and self._self_conflicts == _SELF_CONFLICTS_MAX:
+            raise RuntimeError(
+                f"{_SELF_CONFLICTS_MAX} attempts conflicted with the function's writes outside the transaction, "
+                f"such as {decode(cause)!r}, which stay in effect; use its tx instead"
+            )
+
+    async def _exists(self, key: bytes, *options: Arg) -> bool:
         try:
-            return await Request(self._pool).run(Effect.READ, "KGET", key, "META", "ASOF", self._start) is None
+            return await Request(self._pool).run(Effect.READ, "KGET", key, "META", *options) is not None
         except ServerError:
-            return False
+            return True
 
     async def _conflicts(self, command: _Command) -> list[bytes]:
-        self._bypassed = True
-        if _concerns_locks(command) or _takes_effect_once(command) or self._commands.keys().isdisjoint(command[1:]):
+        if self._caller is None or _concerns_locks(command) or _takes_effect_once(command):
             return []
-        sequence = _concerns_sequence(command)
-        return [
-            name
-            for name, written in await _keys_of(self._pool, command)
-            if written and await self._has_used(name, sequence) and (sequence or not await self._was_missing(name))
-        ]
+        names = await self._usage.written_by(command)
+        if not _concerns_sequence(command):
+            names = [key for key in names if await self._exists(key, "ASOF", self._start)]
+        if not names and not command[0].startswith(b"EVAL"):  # a script may only read
+            self._outside.append(command)
+        return names
 
 
-async def conflicting_keys(pool: Pool, args: Sequence[Arg], own: Guard | None = None) -> list[bytes]:
-    """Return the keys that a command must not write, because a transaction around it, or around own, has used them."""
-    keys: list[bytes] = []
-    for guard in _running.get():
-        if guard is own:
-            break
-        if guard._pool is pool and guard._caller == _caller():
-            keys += await guard._conflicts([encode(arg) for arg in args])
-    return keys
+def _enclosing(pool: Pool) -> list[Guard]:
+    return [guard for guard in _running.get() if guard._pool is pool and guard._caller == _caller()]
+
+
+async def conflicting_keys(guards: list[Guard], args: Sequence[Arg]) -> list[bytes]:
+    """Return the keys that a command must not write, because the transactions around it have used them."""
+    return [key for guard in guards for key in await guard._conflicts(tuple(map(encode, args)))]
 
 
 def refusal(key: bytes) -> RuntimeError:
     return RuntimeError(
-        f"the surrounding transaction uses {decode(key)!r}, so each of its attempts would repeat this write; "
-        "use its tx instead"
+        f"the surrounding transaction uses {decode(key)!r}, so this write could conflict with each of its attempts; "
+        "use its tx instead, or write after it has ended"
     )
 
 
 async def check_write(pool: Pool, *args: Arg) -> None:
     """Raise the refusal of a command that belongs to no transaction, if it has one."""
-    if keys := await conflicting_keys(pool, args):
+    if keys := await conflicting_keys(_enclosing(pool), args):
         raise refusal(keys[0])

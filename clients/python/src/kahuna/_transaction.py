@@ -113,22 +113,22 @@ class Transaction:
         name = decode(encode(command)).upper()
         if name in _STATEFUL or name.split() != [name]:  # redis-py splits a name at its spaces
             raise ValueError(f"a transaction cannot run {name!r}; pass one word that names a command on data")
-        keys = await conflicting_keys(self._session.pool, (name, *args), self._guard)
+        keys = await conflicting_keys(self._guard.outer, (name, *args))
         if keys and not name.startswith("EVAL"):
             raise refusal(keys[0])
         self._guard.record((name, *args))
         try:
-            revisions = {key: await self._revision(key) for key in keys}  # a script may only read them
+            versions = {key: await self._version(key) for key in keys}  # a script may only read them
             reply = await self._session.send(name, *args)
-            for key, revision in revisions.items():
-                if await self._revision(key) != revision:
+            for key, version in versions.items():
+                if await self._version(key) != version:
                     raise refusal(key)
             return reply
         except UncertainError as error:
             raise _aborted(error) from error.__cause__
 
-    async def _revision(self, key: bytes) -> int | None:
-        return fields(await self._session.send("KGET", key, "META") or []).get(b"revision")
+    async def _version(self, key: bytes) -> int | None:
+        return fields(await self._session.send("KGET", key, "META") or []).get(b"timestamp")
 
     def _enqueue(self, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
         with self._mutex:
@@ -211,6 +211,7 @@ def _aborted(cause: UncertainError) -> UnavailableError:
 async def transact(
     pool: Pool,
     scope: Lifetime,
+    guard: Guard,
     function: Callable[[Transaction], Awaitable[T]],
     pessimistic: bool,
     timeout: float | None,
@@ -228,12 +229,11 @@ async def transact(
     # Noticing the failure of a node can take the whole default time. A time that the program has chosen never grows.
     extensible = total_timeout is None and timeout is None and not pool.has_timeout
     pause = _PAUSE_FIRST
-    guard = Guard(pool)
     while True:
         with contextlib.closing(Session(pool, scope, timeout or 0)) as session:
             tx = Transaction(session, await session.run(Effect.READ, "BEGIN", *options, deadline=deadline), guard)
             try:
-                with guard.attempt(tx.start, pessimistic):
+                with guard.attempt(tx.start):
                     result = await tx._run(function)
                 await tx._commit()
                 return result
@@ -243,6 +243,7 @@ async def transact(
                 # The function may have wrapped or replaced the error, or got it from another request.
                 if not isinstance(tx._failure, ConflictError | UnavailableError):
                     raise
+                await guard.prepare_retry(isinstance(tx._failure, ConflictError) and not pessimistic)
                 if extensible and isinstance(tx._failure, UnavailableError):
                     extensible = False
                     deadline = _clock.now() + pool.timeout
