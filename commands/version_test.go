@@ -1,11 +1,13 @@
 package commands
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
 	"kahuna/commands/command"
 	"kahuna/internal/op"
+	"kahuna/internal/redis/script"
 )
 
 func TestCommandRequiresClusterVersion(t *testing.T) {
@@ -26,5 +28,25 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 	r.fake.behind = false
 	if got := c.do(t, "SET k v"); got != "+OK\r\n" {
 		t.Errorf("SET at version 8: %q", got)
+	}
+}
+
+func TestAssertingScriptIsNotShippedToAnEarlierRelease(t *testing.T) {
+	const asserting = "redis.pcall('LOCKASSERT','l',1)"
+	r := newFixture(command.Limits{})
+	c := r.client(1, 2)
+	c.do(t, `SCRIPT LOAD "`+asserting+`"`)
+	c.do(t, "SCRIPT LOAD return")
+	for line, asserts := range map[string]bool{
+		"EVAL return 0": false, "EVALSHA " + script.SHA("return") + " 0": false, "EVAL return 0 LockAssert": true,
+		"EVAL " + asserting + " 0": true, "EVALSHA " + script.SHA(asserting) + " 0": true, "EVALSHA unknown 0": true,
+	} {
+		l := commandLine{args: bytes.Fields([]byte(line))}
+		l.row, _ = r.Table.Resolve(l.args)
+		for _, r.fake.behind = range []bool{false, true} {
+			if kept := c.s.encodeShipment(2, false, l) == nil; kept != (asserts && r.fake.behind) {
+				t.Errorf("%s: before version 8: %t; stays on its node: %t", line, r.fake.behind, kept)
+			}
+		}
 	}
 }

@@ -26,7 +26,11 @@ func (e *NotHeldError) Error() string {
 // assert runs an assertion outside a step. The caller must end the transaction unless the result is Done.
 func (t *tx) assert(ctx context.Context, o *op.LockHeld) (op.Result, error) {
 	if n := t.set.find(o.Target()); t.leader != nil || n != nil && n.written {
-		return t.assertInWorkingSet(ctx, o)
+		res, err := t.assertInWorkingSet(ctx, o)
+		// A job runs again if the lock has changed. The partition does not know a hold that the transaction has acquired.
+		if err != nil || !res.Done || !t.interactive || o.Token > t.start {
+			return res, err
+		}
 	}
 	res, err := t.c.driver.Assert(ctx, o)
 	if err != nil || !res.Done {

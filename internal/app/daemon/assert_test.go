@@ -128,6 +128,11 @@ func testHoldChangesDuringBegin(c, other *pipeClient) {
 	other.do("INCR {a}n")
 	c.wantError("CONFLICT key", other.assertion("read#", "me 9000"), "COMMIT")
 
+	extended := other.assertion("extended", "me 9000")
+	c.do("BEGIN", "LOCKEXTEND extended me 9000", extended, "COMMIT", "BEGIN", "LOCKEXTEND extended me 9000", extended)
+	other.do("LOCKBREAK extended")
+	c.wantError("NOTHELD", "COMMIT")
+
 	c.do("BEGIN")
 	c.do(c.assertion("own#", "me 9000"), "COMMIT")
 
