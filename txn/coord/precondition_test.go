@@ -218,9 +218,31 @@ func TestAssertionsLeaveNoIntents(t *testing.T) {
 			ops = append(ops, &op.LockHeld{Name: name, Token: token, Asserted: true})
 			counted := w.hooks.count()
 			_, done, err := w.c.Atomic(w.t.Context(), ops, nil)
-			if !done || counted("prepare") != 1-i {
-				w.t.Errorf("%d assertions: %d parts were prepared; %v", i+1, counted("prepare"), err)
+			if !done || counted("prepare") != 1-i || counted("commit") != 1-i {
+				w.t.Errorf("%d assertions: %d rounds of Prepare and %d of CommitMulti; %v", i+1, counted("prepare"), counted("commit"), err)
 			}
+		}
+	})
+}
+
+// The leader's record of a hold can outlast its time.
+func TestAssertionAtTheLeaderAfterTheTTL(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		w.reconfigure(func(o *coord.Options) { o.Shipper, o.Retry = w.n.Shipper(), time.Second })
+		name := []byte("lock")
+		token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: name, TTLMilli: 100})[0].Int)
+		assert := []op.Op{&op.LockHeld{Name: name, Token: token, Asserted: true}}
+		_, err := w.c.Run(w.t.Context(), &coord.Job{Keys: [][]byte{name}, Run: func(tx coord.Doer) error {
+			tx.Do(w.t.Context(), assert)
+			time.Sleep(200 * time.Millisecond)
+			out := tx.Do(w.t.Context(), assert)[0]
+			if out.Done {
+				w.t.Error("the second assertion has passed")
+			}
+			return out.Err
+		}})
+		if err != nil {
+			w.t.Error(err)
 		}
 	})
 }
