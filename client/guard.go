@@ -9,10 +9,6 @@ import (
 	"sync"
 )
 
-// selfConflictsMax limits the attempts in a row that conflict with the function's own writes. Those that create missing
-// keys need a few.
-const selfConflictsMax = 3
-
 // guard refuses the writes that a transaction's function would repeat. If the function writes one of its transaction's keys
 // outside that transaction, the write commits at once and makes the attempt conflict. Each further attempt would do the same.
 type guard struct {
@@ -25,9 +21,8 @@ type guard struct {
 	start   int64
 	running bool
 	usage   usage
-	// outside has the commands that this attempt has allowed.
-	outside       [][]string
-	selfConflicts int
+	// outside has this attempt's certain writes outside the transaction.
+	outside [][]string
 }
 
 // usage holds the commands of one attempt. It asks for the keys of a command only if an argument recurs.
@@ -93,55 +88,50 @@ func (g *guard) check(ctx context.Context, args ...string) error {
 	if !g.running || concernsLocks(command) || takesEffectOnce(command) {
 		return nil
 	}
-	names, err := g.usage.writtenBy(ctx, g.pool, command)
-	for _, name := range names {
-		if concernsSequence(command) || g.exists(ctx, name, "ASOF", decimal(g.start)) {
-			return fmt.Errorf("the surrounding transaction uses %q, so this write could conflict with each of its attempts; "+
-				"use its tx instead, or write after it has ended", name)
-		}
+	if alwaysChanges(command) {
+		g.outside = append(g.outside, command)
 	}
-	g.outside = append(g.outside, command)
+	names, err := g.existing(ctx, &g.usage, command)
+	if len(names) > 0 {
+		return fmt.Errorf("the surrounding transaction uses %q, so this write could conflict with each of its attempts; "+
+			"use its tx instead, or write after it has ended", names[0])
+	}
 	return err
 }
 
 // prepareRetry finds the writes that preceded their key's first use, and makes the next attempt refuse them.
 func (g *guard) prepareRetry(ctx context.Context, optimisticConflict bool) error {
-	used, outside, cause := g.usage, g.outside, "" // No check changes them between attempts.
+	used, outside := g.usage, g.outside // No check changes them between attempts.
 	g.usage, g.outside = usage{}, nil
 	if !optimisticConflict {
-		outside = nil
+		return nil
 	}
 	for _, command := range outside {
-		names, err := used.writtenBy(ctx, g.pool, command)
+		names, err := g.existing(ctx, &used, command)
 		if err != nil {
 			return err
 		}
+		read := "KGET"
+		if concernsSequence(command) {
+			read = "SEQGET"
+		}
 		for _, name := range names {
-			switch {
-			case concernsSequence(command):
-				g.record("SEQGET", name)
-			case g.exists(ctx, name) || g.exists(ctx, name, "ASOF", decimal(g.start)):
-				g.record("KGET", name)
-			default:
-				continue
-			}
-			cause = name
+			g.record(read, name)
 		}
 	}
-	g.selfConflicts++
-	if cause == "" {
-		g.selfConflicts = 0
-	}
-	if g.selfConflicts < selfConflictsMax {
-		return nil
-	}
-	return fmt.Errorf("%d attempts conflicted with the function's writes outside the transaction, such as %q, which stay in effect; "+
-		"use its tx instead", selfConflictsMax, cause)
+	return nil
 }
 
-func (g *guard) exists(ctx context.Context, key string, options ...string) bool {
-	_, err := g.pool.read(ctx, key, options...)
-	return !errors.Is(err, ErrNotFound)
+// existing is usage.writtenBy, without the keys that were missing when the attempt began.
+func (g *guard) existing(ctx context.Context, u *usage, command []string) ([]string, error) {
+	names, err := u.writtenBy(ctx, g.pool, command)
+	if err != nil || concernsSequence(command) {
+		return names, err
+	}
+	return slices.DeleteFunc(names, func(key string) bool {
+		_, err := g.pool.GetAt(ctx, key, g.start)
+		return errors.Is(err, ErrNotFound)
+	}), nil
 }
 
 // writtenBy returns the used keys or sequences that another command may write.
@@ -234,4 +224,13 @@ func takesEffectOnce(command []string) bool {
 		return true
 	}
 	return false
+}
+
+func alwaysChanges(command []string) bool {
+	if command[0] == "SET" || command[0] == "KSET" {
+		given := func(option string) bool { return optionIndex(command, option, 3) >= 0 }
+		return !slices.ContainsFunc([]string{"IFEQ", "IFNE", "IFREV", "IFTS"}, given)
+	}
+	begins := func(prefix string) bool { return strings.HasPrefix(command[0], prefix) }
+	return slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "MSET", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
 }

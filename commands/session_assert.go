@@ -76,7 +76,7 @@ func (h *Handler) mayAssertBeforeV8(l *commandLine) bool {
 		body = s.Body
 	}
 	isName := func(arg []byte) bool { return command.EqualFold(arg, assertCommand) }
-	return strings.Contains(body, assertCommand) || strings.Contains(body, "lockassert") || slices.ContainsFunc(l.args, isName)
+	return strings.Contains(strings.ToUpper(body), assertCommand) || slices.ContainsFunc(l.args, isName)
 }
 
 // Failed aborts the script if the command is an assertion.

@@ -32,7 +32,7 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 }
 
 func TestAssertingScriptIsNotShippedToAnEarlierRelease(t *testing.T) {
-	const asserting = "redis.pcall('LOCKASSERT','l',1)"
+	const asserting = "redis.pcall('LockAssert','l',1)"
 	r := newFixture(command.Limits{})
 	c := r.client(1, 2)
 	c.do(t, `SCRIPT LOAD "`+asserting+`"`)

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"errors"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -74,20 +73,15 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 		}
 		expect(t, c, `$"9"`, "GET", "stock")
 	}
-	for want, key := range map[string]func(int) string{`$"1"`: func(int) string { return "stock" }, `$"3"`: strconv.Itoa} {
-		do(t, c, "MSET", "stock", "9", "taken", "0")
-		attempts := 0
-		err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error { // The write precedes the key's first use.
-			attempts++
-			if _, err := pool.Do(tx.Context(), "MSET", key(attempts), "v", "taken", strconv.Itoa(attempts)); err != nil || attempts > 5 {
-				return err
-			}
-			return errorOf(tx.Set(t.Context(), key(attempts), "w"))
-		})
-		if err == nil || !strings.Contains(err.Error(), "use its tx") {
-			t.Errorf("after %d attempts: %v", attempts, err)
+	do(t, c, "SET", "taken", "0")
+	err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error { // The write precedes the key's first use.
+		if taken, err := pool.Do(tx.Context(), "INCR", "taken"); err != nil || taken.Int > 1 {
+			return err
 		}
-		expect(t, c, want, "GET", "taken")
+		return errorOf(tx.Set(t.Context(), "taken", "0"))
+	})
+	if err == nil || !strings.Contains(err.Error(), "use its tx") {
+		t.Errorf("the second attempt returned %v", err)
 	}
 	check("Set", true, func(ctx context.Context) error { return errorOf(pool.Set(ctx, "stock", "8")) })
 	check("Next", true, func(ctx context.Context) error { return errorOf(pool.Sequence("invoices").Next(ctx)) })

@@ -5,10 +5,11 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-/** @type {AsyncLocalStorage<unknown[]>} */
+/** @type {AsyncLocalStorage<{frame: string, marks: unknown[]}>} */
 const storage = new AsyncLocalStorage();
 /** The number of running functions. Before Node.js 24, an enabled storage slows down all promises of the process. */
 let running = 0;
+let calls = 0;
 
 /**
  * Calls a function. The code that it awaits gets the marks from callerMarks.
@@ -18,9 +19,12 @@ let running = 0;
  * @returns {Promise<T>}
  */
 export async function runMarkedFunction(marks, work) {
+  // The name of this frame identifies the call in a stack trace. The await keeps the frame there.
+  const frame = `transaction${calls++}`;
+  const call = Object.defineProperty(async () => await work(), "name", { value: frame });
   running++;
   try {
-    return await storage.run(marks, work);
+    return await storage.run({ frame, marks }, call);
   } finally {
     running--;
     if (running === 0) storage.disable();
@@ -32,7 +36,7 @@ export const mayBeMarked = () => storage.getStore() !== undefined;
 
 /** @returns {Promise<any[]>} the marks of the function that awaits the caller */
 export async function callerMarks() {
-  const marks = storage.getStore() ?? [];
+  const { frame, marks } = storage.getStore() ?? { frame: "", marks: [] };
   // The callers reach their await before the first of these. A function that returns a promise is linked to it before the second.
   await null;
   await null;
@@ -40,5 +44,5 @@ export async function callerMarks() {
   Reflect.set(Error, "stackTraceLimit", Infinity);
   const trace = new Error();
   Reflect.set(Error, "stackTraceLimit", limit);
-  return String(trace.stack).split(/[\s.]/).includes(runMarkedFunction.name) ? marks : [];
+  return String(trace.stack).split(/[\s.]/).includes(frame) ? marks : [];
 }

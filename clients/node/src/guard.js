@@ -10,17 +10,12 @@ import { Request } from "./request.js";
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./pool.js").Pool} Pool */
 
-/** The attempts in a row that may conflict with the function's own writes. Those that create missing keys need a few. */
-const SELF_CONFLICTS_MAX = 3;
-
 /** @type {(arg: Value) => string} */
 const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg))).toString("latin1");
 /** @type {(command: Value[]) => boolean} */
 const concernsLocks = ([name]) => /^(LOCK|UNLOCK|LEASE)/.test(String(name));
 /** @type {(command: Value[]) => boolean} */
 const concernsSequence = ([name]) => String(name).startsWith("SEQ");
-/** @type {(command: Value[]) => boolean} */
-export const isScript = ([name]) => String(name).startsWith("EVAL");
 /** @type {(command: Value[], first: number) => string[]} */
 const optionsOf = (command, first) => command.slice(first).map((arg) => String(arg).toUpperCase());
 
@@ -34,6 +29,16 @@ function takesEffectOnce(command) {
   if (name === "SEQNEXT") return optionsOf(command, 2).includes("IDEM");
   if (name === "GETEX") return command.length === 2;
   return /^([MH]?SETNX|SEQCREATE)$/.test(name);
+}
+
+/**
+ * @param {Value[]} command
+ * @returns {boolean}
+ */
+function alwaysChanges(command) {
+  const name = String(command[0]);
+  if (name === "SET" || name === "KSET") return !optionsOf(command, 3).some((word) => /^IF(EQ|NE|REV|TS)$/.test(word));
+  return /^(H?INCR|DECR|MSET|[LR]PUSH|XADD|SEQNEXT)/.test(name);
 }
 
 /**
@@ -111,11 +116,10 @@ export class Guard {
   #start = 0n;
   #usage = new Usage();
   /**
-   * The commands that this attempt has allowed.
+   * This attempt's certain writes outside the transaction.
    * @type {Value[][]}
    */
   #outside = [];
-  #selfConflicts = 0;
 
   /**
    * @param {Pool} pool
@@ -170,31 +174,31 @@ export class Guard {
     const usage = this.#usage;
     const outside = optimisticConflict ? this.#outside : [];
     this.clear();
-    let cause;
     for (const command of outside) {
-      const sequence = concernsSequence(command);
-      for (const name of await usage.writtenBy(this.#pool, command)) {
-        if (sequence || (await this.#exists(name)) || (await this.#exists(name, "ASOF", this.#start))) {
-          this.record([sequence ? "SEQGET" : "KGET", name]);
-          cause = JSON.stringify(String(name));
-        }
-      }
+      for (const name of await this.#existing(usage, command)) this.record([concernsSequence(command) ? "SEQGET" : "KGET", name]);
     }
-    this.#selfConflicts = cause ? this.#selfConflicts + 1 : 0;
-    if (this.#selfConflicts < SELF_CONFLICTS_MAX) return;
-    throw new TypeError(
-      `${SELF_CONFLICTS_MAX} attempts conflicted with the function's writes outside the transaction, such as ${cause}, which stay in effect; use its tx instead`,
-    );
+  }
+
+  /**
+   * @param {Usage} usage
+   * @param {Value[]} command
+   * @returns {Promise<Value[]>} the result of writtenBy, without the keys that were missing when the attempt began
+   */
+  async #existing(usage, command) {
+    const names = [];
+    for (const name of await usage.writtenBy(this.#pool, command)) {
+      if (concernsSequence(command) || (await this.#existed(name))) names.push(name);
+    }
+    return names;
   }
 
   /**
    * @param {Value} key
-   * @param {...Value} options
    * @returns {Promise<boolean>}
    */
-  async #exists(key, ...options) {
+  async #existed(key) {
     try {
-      return (await new Request(this.#pool).run("read", ["KGET", key, "META", ...options])) !== null;
+      return (await new Request(this.#pool).run("read", ["KGET", key, "META", "ASOF", this.#start])) !== null;
     } catch (error) {
       if (error instanceof ServerError) return true;
       throw error;
@@ -212,10 +216,8 @@ export class Guard {
     if (concernsLocks(command) || takesEffectOnce(command)) return [];
     const keys = [];
     for (const guard of guards.filter((guard) => guard.#pool === pool && guard.#running)) {
-      for (const key of await guard.#usage.writtenBy(pool, command)) {
-        if (concernsSequence(command) || (await guard.#exists(key, "ASOF", guard.#start))) keys.push(key);
-      }
-      if (keys.length === 0 && !isScript(command)) guard.#outside.push(command); // A script may only read.
+      if (alwaysChanges(command)) guard.#outside.push(command);
+      keys.push(...(await guard.#existing(guard.#usage, command)));
     }
     return keys;
   }

@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { callerMarks, mayBeMarked } from "./caller.js";
 import { now } from "./clock.js";
 import { ConditionError, ConflictError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
-import { Guard, isScript, refusal } from "./guard.js";
+import { Guard, refusal } from "./guard.js";
 import { Keyspace } from "./keys.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
@@ -274,7 +274,7 @@ export class Attempt {
    */
   async #exchangeNested(args) {
     const keys = await Guard.conflictingKeys(this.#guard.outer, this.#pool, args);
-    if (keys.length > 0 && !isScript(args)) throw refusal(keys[0]);
+    if (keys.length > 0 && !String(args[0]).startsWith("EVAL")) throw refusal(keys[0]);
     const before = await this.#versions(keys); // A script may only read them.
     const reply = await this.#exchange(args);
     const changed = (await this.#versions(keys)).findIndex((version, i) => version !== before[i]);

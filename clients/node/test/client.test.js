@@ -321,7 +321,13 @@ test("a function repeats no write", async () => {
   await order(() => (queued ??= new Promise((done) => setTimeout(() => client.set(stock, 6).catch(() => {}).then(() => done())))));
   assert.equal(await operator.get(stock), "6");
 
-  let attempts = 0;
-  await assert.rejects(client.transaction(async (tx) => [await client.set(stock + ++attempts, 1), await tx.set(stock + attempts, 2)]), /stay in effect/);
-  assert.equal(attempts, 3);
+  let finish; // Another transaction awaits a job that runs in the function's context.
+  const waiting = client.transaction(() => new Promise((resolve, reject) => (finish = [resolve, reject])));
+  await until(() => finish);
+  let started;
+  await order(() => {
+    started ??= client.set(stock, 5).then(...finish);
+    return new Promise((done) => waiting.finally(() => done()));
+  });
+  assert.equal(await operator.get(stock), "5");
 });

@@ -121,20 +121,21 @@ class Threads(unittest.TestCase):
             client.transaction(lambda tx: (nested("DECR", stock)(), tx.get(stock), tx.set(other, 1)))
         self.assertEqual(client.get(stock).text, "8")
 
-    def test_writes_before_the_first_use(self):
-        def write_both(distance):
-            def work(tx):
-                attempt = operator("INCR", self.name)
-                self.client.set(f"{self.name}{attempt}", 1)
-                tx.set(f"{self.name}{attempt + distance}", 2)
-                if distance and attempt < 9:
-                    operator("INCR", f"{self.name}{attempt + distance}")
+    def test_conflicts_with_others_cause_no_refusal(self):
+        def work(tx):
+            attempt = operator("INCR", self.name + "attempts")
+            self.client.transaction(lambda inner: inner.call("SADD", self.name, "member"))  # which changes nothing
+            self.client.set(f"{self.name}{attempt % 2}", 1)  # which only the previous attempt has used
+            tx.call("SCARD", self.name)
+            tx.set(f"{self.name}{1 - attempt % 2}", 2)
+            if attempt < 6:
+                operator("SADD", self.name, attempt)
+                tx.get(f"{self.name}new{attempt}")
+                self.client.set(f"{self.name}new{attempt}", 0)
+            return attempt
 
-            self.client.transaction(work)
-
-        self.assertRaisesRegex(RuntimeError, "3 attempts .* stay in effect", write_both, 0)
-        self.assertEqual(self.client.get(self.name).text, "3")
-        write_both(1)  # each attempt writes a key that only its predecessor has used
+        operator("SADD", self.name, "member")
+        self.assertEqual(self.client.transaction(work), 6)
 
     def test_keys_of_a_command_are_requested_once(self):
         def work(tx):

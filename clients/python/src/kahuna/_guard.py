@@ -17,9 +17,6 @@ from .errors import ServerError
 
 _Command = tuple[bytes, ...]
 
-# The attempts in a row that may conflict with the function's own writes. Those that create missing keys need a few.
-_SELF_CONFLICTS_MAX = 3
-
 _running: ContextVar[tuple["Guard", ...]] = ContextVar("kahuna transactions", default=())
 
 
@@ -52,6 +49,12 @@ def _takes_effect_once(command: _Command) -> bool:
     if command[0] == b"GETEX":
         return not command[2:]
     return command[0] in (b"SETNX", b"MSETNX", b"HSETNX", b"SEQCREATE")
+
+
+def _always_changes(command: _Command) -> bool:
+    if command[0] in (b"SET", b"KSET"):
+        return not any(_has_option(command, option, 3) for option in (b"IFEQ", b"IFNE", b"IFREV", b"IFTS"))
+    return command[0].startswith((b"INCR", b"DECR", b"HINCR", b"MSET", b"LPUSH", b"RPUSH", b"XADD", b"SEQNEXT"))
 
 
 async def _keys_of(pool: Pool, command: _Command) -> list[tuple[bytes, bool]]:
@@ -105,8 +108,7 @@ class Guard:
         self._caller: object = None  # None unless the function is running
         self._start = 0
         self._usage = _Usage(pool)
-        self._outside: list[_Command] = []  # the commands that this attempt has allowed
-        self._self_conflicts = 0
+        self._outside: list[_Command] = []  # this attempt's certain writes outside the transaction
 
     @contextlib.contextmanager
     def attempt(self, start: int) -> Iterator[None]:
@@ -137,35 +139,27 @@ class Guard:
         """Find the writes that preceded their key's first use, and make the next attempt refuse them."""
         usage, outside = self._usage, self._outside if optimistic_conflict else []
         self.close()
-        cause = None
         for command in outside:
-            sequence = _concerns_sequence(command)
-            for name in await usage.written_by(command):
-                if sequence or await self._exists(name) or await self._exists(name, "ASOF", self._start):
-                    self.record(("SEQGET" if sequence else "KGET", name))
-                    cause = name
-        self._self_conflicts = 0 if cause is None else self._self_conflicts + 1
-        if cause is not None and self._self_conflicts == _SELF_CONFLICTS_MAX:
-            raise RuntimeError(
-                f"{_SELF_CONFLICTS_MAX} attempts conflicted with the function's writes outside the transaction, "
-                f"such as {decode(cause)!r}, which stay in effect; use its tx instead"
-            )
+            for name in await self._existing(usage, command):
+                self.record(("SEQGET" if _concerns_sequence(command) else "KGET", name))
 
-    async def _exists(self, key: bytes, *options: Arg) -> bool:
+    async def _existing(self, usage: _Usage, command: _Command) -> list[bytes]:
+        """Return the result of written_by, without the keys that were missing when the attempt began."""
+        names = await usage.written_by(command)
+        return [name for name in names if _concerns_sequence(command) or await self._existed(name)]
+
+    async def _existed(self, key: bytes) -> bool:
         try:
-            return await Request(self._pool).run(Effect.READ, "KGET", key, "META", *options) is not None
+            return await Request(self._pool).run(Effect.READ, "KGET", key, "META", "ASOF", self._start) is not None
         except ServerError:
             return True
 
     async def _conflicts(self, command: _Command) -> list[bytes]:
         if self._caller is None or _concerns_locks(command) or _takes_effect_once(command):
             return []
-        names = await self._usage.written_by(command)
-        if not _concerns_sequence(command):
-            names = [key for key in names if await self._exists(key, "ASOF", self._start)]
-        if not names and not command[0].startswith(b"EVAL"):  # a script may only read
+        if _always_changes(command):
             self._outside.append(command)
-        return names
+        return await self._existing(self._usage, command)
 
 
 def _enclosing(pool: Pool) -> list[Guard]:
