@@ -101,6 +101,8 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 		f.values[a[1]] = a[2]
 		f.numbers["token"]++
 		c.WriteInt64(f.numbers["token"])
+	case "LOCKASSERT":
+		c.WriteString("OK")
 	case "UNLOCK":
 		c.WriteInt64(f.remove(a[1], a[2]))
 	default:

@@ -71,7 +71,7 @@ const (
 	IDStream       = "stream"
 	IDLimiterPiped = "limiter-p16"
 	IDHotMulti     = "hot-multi"
-	IDAsserted     = "hot-multi-asserted"
+	IDAsserted     = "asserted-multi"
 	IDHotScript    = "hot-script"
 	IDInvoice      = "invoice"
 	IDSortedSet    = "zadd"

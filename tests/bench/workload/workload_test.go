@@ -61,7 +61,7 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 		{system.Redis, "get-ex", "GET"}, {system.Redis, "limiter", "EVALSHA"}, {system.Redis, "queue", "LPOP"},
 		{system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
 		{system.Redis, "limiter-p16", "EVALSHA"}, {system.Redis, "hot-multi", "EXEC"}, {system.Redis, "hot-multi", "INCR"},
-		{system.Redis, "hot-script", "EVALSHA"}, {system.Kahuna, "invoice", "EVALSHA"},
+		{system.Redis, "hot-script", "EVALSHA"}, {system.Kahuna, "invoice", "EVALSHA"}, {system.Kahuna, "asserted-multi", "LOCKASSERT"},
 	}
 	all := All(2)
 	for _, c := range cases {
