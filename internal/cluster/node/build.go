@@ -48,7 +48,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 	n.groups = n.newGroups(id, table)
 	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
 	n.router = router.New(ctx, cfg.Router, router.Deps{
-		Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.disk.CheckOp,
+		Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.checkDisk,
 		OwnSync: func() time.Duration { return n.log.SyncProgress().Latest() },
 	})
 	n.shipper = ship.New(n.router, n.endpoint)
@@ -126,7 +126,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention),
 	})
 	n.waits = wait.New(ctx, id, wait.Deps{
-		Router: n.router, Shipper: n.shipper, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono, CheckDisk: n.disk.Check,
+		Router: n.router, Shipper: n.shipper, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono,
 		Unreachable: func(node string) bool { return n.status.Unreachable(node) },
 	})
 	n.upgrade = upgrade.New(upgrade.Config{

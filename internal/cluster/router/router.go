@@ -102,7 +102,7 @@ func (r *Router) Timeout() time.Duration { return r.timeout }
 // Pace returns this node's estimates of the time for writes.
 func (r *Router) Pace() *pace.Meter { return &r.pace }
 
-// CheckDisk returns an error while this node's disk is too full for an operation.
+// CheckDisk returns an error while an operation needs this node's disk, and that is too full for it.
 func (r *Router) CheckDisk(o op.Op) error { return r.checkDisk(o) }
 
 // ReplicaReader returns the reader that serves READONLY connections from local replicas.

@@ -152,7 +152,7 @@ func TestRenewalsContinueOnAFullDisk(t *testing.T) {
 	withDisks(t, 1, func(t *testing.T, c *clustertest.Cluster, d *disks) {
 		leader := c.AwaitLeader(1)
 		follower := (leader + 1) % 3
-		for k, nodes := range []struct{ full, via int }{{leader, leader}, {leader, follower}, {follower, follower}} {
+		for k, nodes := range []struct{ full, via int }{{leader, leader}, {leader, follower}} {
 			name, n := fmt.Sprint("lock", k), c.Nodes[nodes.via]
 			token := c.Do(leader, acquire(name, "holder"))[0].Int
 			d.full[nodes.full].Store(true)

@@ -53,7 +53,7 @@ type Lock struct {
 // cancelled, the owner leaves the queue, and a grant that is in flight is released.
 func (s *Service) AwaitLock(ctx context.Context, l Lock, then func(op.Outcome)) {
 	w := &lockWait{Lock: l, s: s, ctx: ctx, then: then, started: s.deps.Mono()}
-	switch err := s.deps.CheckDisk(); {
+	switch err := s.router.CheckDisk(l.Acquire); {
 	case err != nil:
 		s.running.Go(func() { then(s.router.Reacquire(s.ctx, l.Acquire, err)) })
 	case l.Waited < freshWait:

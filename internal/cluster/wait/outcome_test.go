@@ -32,7 +32,8 @@ var (
 
 // scriptedLeader is another node at which a Service waits for the lock wanted.
 type scriptedLeader struct {
-	s *Service
+	diskFull bool
+	s        *Service
 	// attempt responds to a call or a watch. ctx ends with the attempt's timeout or its cancellation.
 	attempt func(ctx context.Context, number int) (rpc.Raw, error)
 	// acquire, unless it is nil, responds to an ordinary write that acquires the lock.
@@ -82,12 +83,17 @@ func withScriptedLeader(t *testing.T, test func(t *testing.T, l *scriptedLeader)
 		mono, noReplica := func() time.Duration { return time.Since(began) }, func(uint32) *partition.Replica { return nil }
 		endpoint := net.Start("self").Endpoint
 		r := router.New(ctx, router.DefaultConfig(), router.Deps{
-			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(op.Op) error { return nil },
+			Table: router.NewTable("self", noReplica, mono), Endpoint: endpoint, Timestamps: l, CheckDisk: func(o op.Op) error {
+				if l.diskFull && !o.ReadOnly() {
+					return router.ErrTryAgain
+				}
+				return nil
+			},
 			MergedInto: noReplica,
 		})
 		r.SetRoutes(&placement.State{Version: op.Newest, Ranges: []placement.Range{{ID: 1, Replicas: []string{"leader"}}}}, 1)
 		r.SetHint(1, "leader")
-		l.s = New(ctx, "self", Deps{Router: r, Shipper: ship.New(r, endpoint), Endpoint: endpoint, Replica: noReplica, Mono: mono, CheckDisk: func() error { return nil }})
+		l.s = New(ctx, "self", Deps{Router: r, Shipper: ship.New(r, endpoint), Endpoint: endpoint, Replica: noReplica, Mono: mono})
 		defer r.Close()
 		defer l.s.Close()
 		defer cancel()
@@ -370,7 +376,7 @@ func TestFinalAnswerEndsTheWait(t *testing.T) {
 func TestNoWaitOnAFullDisk(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
 		l.attempt = func(context.Context, int) (rpc.Raw, error) { return respond(grant) }
-		l.s.deps.CheckDisk = func() error { return router.ErrTryAgain }
+		l.diskFull = true
 		if out := l.wait(t.Context(), time.Second); !errors.Is(out.Err, router.ErrTryAgain) || l.attempts.Load() > 0 {
 			t.Errorf("the wait ended with %v after %d attempts", out.Err, l.attempts.Load())
 		}

@@ -76,8 +76,6 @@ type Deps struct {
 	Replica func(id uint32) *partition.Replica
 	// Mono reads the monotonic clock.
 	Mono func() time.Duration
-	// CheckDisk returns an error while the disk is too full for writes.
-	CheckDisk func() error
 	// Unreachable reports whether another node has stopped responding. It may be nil.
 	Unreachable func(node string) bool
 }
