@@ -8,6 +8,8 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
+	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/sentinel"
@@ -31,6 +33,7 @@ type Sentinel struct {
 	nodeID      string
 	await       func(context.Context) *sentinel.Record
 	unreachable func(node string) bool
+	askedAt     atomic.Pointer[time.Time] // the time of the last SENTINEL query, or nil
 }
 
 // NewSentinel returns the Sentinel handler for the node of h. await is sentinel.Service.Await.
@@ -55,17 +58,36 @@ func (s *Sentinel) Announce(from, to string) {
 	s.hub.Local(pubsub.Message{Channel: []byte("+switch-master"), Payload: []byte(old + " " + host + " " + port)})
 }
 
-func (s *Sentinel) rows() []command.Row {
-	only := func(rows []command.Row, names ...string) []command.Row {
-		return slices.DeleteFunc(rows, func(r command.Row) bool { return !slices.Contains(names, r.Name) })
+// Used reports whether the port has a client. One that polls may connect anew for each question.
+func (s *Sentinel) Used() bool {
+	askedAt := s.askedAt.Load()
+	return s.HasClients() || askedAt != nil && time.Since(*askedAt) < sentinel.SwitchTime
+}
+
+func rowsNamed(rows []command.Row, names ...string) []command.Row {
+	return slices.DeleteFunc(rows, func(r command.Row) bool { return !slices.Contains(names, r.Name) })
+}
+
+// handshakeRows returns the commands that concern only the caller's connection. Libraries send a Sentinel the same
+// handshake as the master, and Redis accepts it.
+func handshakeRows() []command.Row {
+	client, acl := clientRow(), aclRow()
+	acl.Sub = rowsNamed(acl.Sub, "whoami", "help")
+	client.Sub = rowsNamed(client.Sub, "id", "getname", "setname", "setinfo", "info", "no-evict", "no-touch", "reply", "help")
+	for _, row := range trackingRows(client.Flags) {
+		if row.Direct != nil {
+			row.Direct, row.Parse, row.Summary = nil, command.ParseOK, "Accepted and ignored: this port has no keys."
+		}
+		client.Sub = append(client.Sub, row)
 	}
-	client := clientRow()
-	client.Sub = only(client.Sub, "id", "getname", "setname", "setinfo", "help")
+	return append(rowsNamed(Rows(), "ping", "echo", "hello", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"),
+		client, acl, command.CommandRow(), command.Row{Name: "auth", Arity: -2, Parse: command.ParseOK})
+}
+
+func (s *Sentinel) rows() []command.Row {
 	none := func(*command.Call, *sentinel.Record) any { return command.Array{} }
 	masters := func(c *command.Call, r *sentinel.Record) any { return command.Array{s.master(c, r)} }
-	return append(only(Rows(), "ping", "echo", "hello", "quit", "reset", "subscribe", "psubscribe", "unsubscribe", "punsubscribe"),
-		client, command.CommandRow(),
-		command.Row{Name: "auth", Arity: -2, Parse: command.ParseOK},
+	return append(handshakeRows(),
 		command.Row{Name: "info", Arity: -1, Parse: func(*command.Parser) command.Request { return s.withRecord(sentinelInfo) }},
 		command.Row{Name: "role", Arity: 1, Parse: command.NoArgs(func(c *command.Call) { c.Reply(command.Array{"sentinel", []string{masterName}}) })},
 		command.Row{Name: "sentinel", Arity: -2, Sub: []command.Row{
@@ -93,6 +115,7 @@ func (s *Sentinel) query(name, syntax, summary string, reply func(*command.Call,
 			}
 			p.Fail(errNoSuchMaster)
 		}
+		s.askedAt.Store(new(time.Now()))
 		return s.withRecord(func(c *command.Call, r *sentinel.Record) { c.Reply(reply(c, r)) })
 	}
 	return row

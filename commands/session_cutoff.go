@@ -18,8 +18,10 @@ var errCutOff = fmt.Errorf("%w: this node is cut off from the majority and close
 type sessionCutOff struct {
 	// needsCluster is set by a command that arrives while the node is cut off.
 	needsCluster atomic.Bool
-	// due is set by Handler.SetCutOff.
+	// due is set once the connection should close.
 	due atomic.Bool
+	// askedRole is set by a ROLE that arrives while the node is cut off.
+	askedRole bool
 	// dismissed is set by Session.Dismissed. It outlasts the outage, so that no command runs after a refused one.
 	dismissed bool
 }
@@ -55,8 +57,9 @@ func (s *Session) Dismissed() bool {
 }
 
 // refuseCutOff answers a command of a dismissed session at once, and reports whether it did. The first commands of
-// a new connection still wait for a leader, which may just have returned. A subscription is never refused, because
-// libraries restore only those that were confirmed.
+// a new connection still wait for a leader, which may just have returned. That excludes a client that has checked its
+// master with ROLE: Ruby's redis-client would time out first, and then reconnect without asking the Sentinels.
+// A subscription is never refused, because libraries restore only those that were confirmed.
 func (s *Session) refuseCutOff(x *execution, row *command.Row) bool {
 	// The slot map is outdated. Jedis asks its seed nodes in order, and would keep the first answer for ever.
 	if s.Conn.Cluster && s.h.cutOff.Load() && row.FullName() == "cluster|slots" {
@@ -64,8 +67,14 @@ func (s *Session) refuseCutOff(x *execution, row *command.Row) bool {
 		s.refuse(x, row, command.ErrorText(errCutOff))
 		return true
 	}
+	if s.h.cutOff.Load() && row.Name == "role" {
+		s.cutOff.askedRole = true
+	}
 	if !s.cutOff.dismissed && (!s.h.cutOff.Load() || row.Has("admin")) || reachesNoData(row) {
 		return false
+	}
+	if s.cutOff.askedRole {
+		s.cutOff.due.Store(true)
 	}
 	dismissed := false
 	if s.cutOff.due.Load() {

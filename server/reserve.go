@@ -59,6 +59,9 @@ func (s *Server) reserve(c *conn) {
 
 // vacate frees the place of a connection that has ended, reserved or not.
 func (s *Server) vacate(c *conn) {
+	if c.port == PortSentinel {
+		s.sentinels.Add(-1)
+	}
 	r := c.reserved
 	if r == nil {
 		s.open.Add(-1)

@@ -21,6 +21,7 @@ type Server struct {
 	handler     Handler
 	count       counters
 	open        atomic.Int64 // the number of open connections, without the reserved ones
+	sentinels   atomic.Int64 // those of them on the Sentinel port
 	lastID      atomic.Int64
 	input       budget
 	spare       budget       // large buffers that are kept between batches

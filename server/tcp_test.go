@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/internal/redis/resp"
 )
@@ -117,4 +118,30 @@ func TestSentinelClientsLeavePlacesForOthers(t *testing.T) {
 	c := dial()
 	c.send(t, "PING\r\n")
 	c.expect(t, "+PONG\r\n")
+}
+
+func TestSentinelPortAnswersWhilePlacesAreFree(t *testing.T) {
+	r, dial := startTCP(t, Config{MaxClients: 4, ReservedClients: 1}, &funcHandler{serve: basic})
+	for range 3 {
+		c := dial()
+		c.send(t, "PING\r\n")
+		c.expect(t, "+PONG\r\n")
+	}
+	connect := func() net.Conn {
+		near, far := net.Pipe()
+		t.Cleanup(func() { near.Close() })
+		r.admit(far, PortSentinel)
+		return near
+	}
+	for range 5 { // A closed connection gives its share back.
+		last := connect()
+		c := newClient(last)
+		c.send(t, "PING\r\n")
+		c.expect(t, "+PONG\r\n")
+		newClient(connect()).expect(t, "-"+errMaxClients+"\r\n")
+		last.Close()
+		for r.open.Load() > 3 {
+			time.Sleep(time.Millisecond)
+		}
+	}
 }

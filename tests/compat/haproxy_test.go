@@ -42,6 +42,9 @@ func TestHAProxy(t *testing.T) {
 	}
 }
 
+// packagedDefaults stands for the file of HAProxy's packages, to which users add the guide's section.
+const packagedDefaults = "defaults\n  mode http\n"
+
 // startHAProxy returns the address of the guide's load balancer.
 func startHAProxy(t *testing.T, nodes []*framework.Server) string {
 	free, err := framework.FreeAddrs(1)
@@ -56,7 +59,7 @@ func startHAProxy(t *testing.T, nodes []*framework.Server) string {
 	if strings.Count(config, "127.0.0.1") != len(nodes)+1 {
 		t.Fatalf("the test has not replaced all addresses:\n%s", config)
 	}
-	must(t, os.WriteFile(filepath.Join(shell.Dir, "haproxy.cfg"), []byte(config), 0o600))
+	must(t, os.WriteFile(filepath.Join(shell.Dir, "haproxy.cfg"), []byte(packagedDefaults+config), 0o600))
 	shell.Start("haproxy -dW -n 100 -f haproxy.cfg") // -dW makes warnings fatal.
 	return free[0]
 }

@@ -137,3 +137,23 @@ func TestCutOffNodeEndsARunningPipeline(t *testing.T) {
 		c.wantNext("CLUSTERDOWN", "CLUSTERDOWN", "CLUSTERDOWN", "CLUSTERDOWN", "EOF")
 	})
 }
+
+// A Sentinel client checks each new connection with ROLE. An operator's ROLE closes nothing.
+func TestCutOffNodeRefusesAtOnceAfterRole(t *testing.T) {
+	simulate(t, closingConfig(), 3, func(s *simulated) {
+		s.leadAll(0)
+		s.Net.Isolate(clustertest.Address(0))
+		time.Sleep(1200 * time.Millisecond)
+		s.keep(1, "ROLE").want(1, "INCR n") // It waits for the election.
+		time.Sleep(5 * time.Second)
+		client, operator := s.keep(0, "ROLE"), s.keep(0, "ROLE")
+		fmt.Fprint(client, "INCR n\r\n")
+		client.wantNext("CLUSTERDOWN this node is cut off")
+		time.Sleep(time.Second)
+		client.wantNext("EOF")
+		operator.do("INFO", "CLUSTER STATUS")
+		s.Net.Heal()
+		time.Sleep(5 * time.Second)
+		operator.want(2, "INCR n")
+	})
+}
