@@ -37,7 +37,7 @@ var errSilent = errors.New("the server stopped responding")
 // whose outcome would be unknown.
 func (c *Client) probe(ctx context.Context) error {
 	for tried := 1; ; tried++ {
-		if err := c.connect(ctx); err != nil || time.Since(c.conn.replied) < idleTrusted {
+		if err := c.connect(ctx); err != nil || c.conn.trusted() {
 			return err
 		}
 		last := tried >= c.targets()
@@ -216,7 +216,7 @@ func (p *Pool) isSilent(c *Client, addr int, r role) bool {
 
 // pingIfIdle connects, and checks a new or idle connection. Unlike probe, it leaves the failover to its caller.
 func (c *Client) pingIfIdle(ctx context.Context) error {
-	if err := c.connect(ctx); err != nil || time.Since(c.conn.replied) < idleTrusted {
+	if err := c.connect(ctx); err != nil || c.conn.trusted() {
 		return err
 	}
 	if err := c.ping(ctx); Unchanged(err) || Uncertain(err) {

@@ -38,6 +38,12 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// trusted reports whether a request may use the connection without a PING first. Input that nobody awaits means that
+// the server has closed the connection, as it does when it stops.
+func (c *conn) trusted() bool {
+	return time.Since(c.replied) < idleTrusted && (c.unread > 0 || !readable(c.net))
+}
+
 // past is a deadline that interrupts a blocked read or write.
 var past = time.Unix(1, 0)
 

@@ -318,7 +318,7 @@ func (c *Client) precheck(ctx context.Context, renewals int, unanswered bool) er
 	switch {
 	case unanswered:
 		_, err = c.Do(ctx, "TIMESTAMP")
-	case renewals > 1 && time.Since(c.conn.replied) >= idleTrusted:
+	case renewals > 1 && !c.conn.trusted():
 		err = c.ping(ctx)
 	}
 	if Unchanged(err) || Uncertain(err) {

@@ -79,6 +79,9 @@ class FakeConnection:
         await asyncio.sleep(blocked + self.server.delays.get(" ".join(first[:2]), self.server.delay))
         replies += answers
 
+    def closed_by_server(self) -> bool:
+        return False
+
     def interrupt(self) -> None:
         self.open = False
         if self._exchange is not None:

@@ -455,6 +455,25 @@ class Connections(unittest.TestCase):
         existing = redis.Redis("127.0.0.1", int(port), **tls)
         self.assertRaises(kahuna.UnavailableError, timestamp_with_threads, existing, timeout=0.01)
 
+    def test_a_write_avoids_a_connection_that_the_server_has_just_closed(self):
+        async def with_asyncio():
+            async with kahuna.aio.Client(ADDR, **options) as client:
+                for pause in (0, 0.05, 0):  # without a pause, the loop has not seen the end of the stream
+                    await client.set(user, 1)
+                    operator("CLIENT", "KILL", "USER", user)
+                    if pause:
+                        await asyncio.sleep(pause)
+
+        user = uuid.uuid4().hex
+        options = {"timeout": PATIENCE, "username": user, "password": "secret"}
+        operator("ACL", "SETUSER", user, "on", ">secret", "+@all", "~*")
+        asyncio.run(with_asyncio())
+        with kahuna.Client(ADDR, **options) as client:
+            client.set(user, 2)
+            operator("CLIENT", "KILL", "USER", user)
+            client.set(user, 3)
+        self.assertEqual(operator("GET", user), b"3")
+
     def test_each_connection_gets_the_current_password(self):
         user, passwords = uuid.uuid4().hex, ["old"]
 

@@ -84,6 +84,9 @@ class Connection(Protocol):
     async def resume(self, timeout: float) -> None:
         """Go on with the call that has just raised OverdueError."""
 
+    def closed_by_server(self) -> bool:
+        """Report whether input has arrived that no call awaits, such as the end of the stream. It does not block."""
+
     def interrupt(self) -> None:
         """Make the current and all later calls fail. Unlike the other methods, any thread may call it.
 
@@ -321,6 +324,9 @@ class ThreadConnection:
             self._unread -= 1
         self._replies = []  # an idle connection must not keep a large reply alive
 
+    def closed_by_server(self) -> bool:
+        return self._socket is not None and not self._unread and _await_readable(self._socket, 0)
+
     def _check(self) -> None:
         if self._interrupted or os.getpid() != self._pid:
             raise BrokenError("the request was interrupted")
@@ -350,15 +356,14 @@ class ThreadConnection:
         self._connection.disconnect()
 
 
-def _await_readable(sock: Any, timeout: float) -> None:
+def _await_readable(sock: Any, timeout: float) -> bool:
     if (descriptor := sock.fileno()) < 0:  # a signal handler has forked, and this is the child
-        return
+        return True
     if hasattr(select, "poll"):  # select fails for descriptors above 1023
         poll = select.poll()
         poll.register(descriptor, select.POLLIN)
-        poll.poll(timeout * 1000)
-    else:
-        select.select([descriptor], [], [], timeout)
+        return bool(poll.poll(timeout * 1000))
+    return bool(select.select([descriptor], [], [], timeout)[0])
 
 
 # The parent's connections in a forked child. Their finalizers would use the selector of the event
@@ -406,6 +411,12 @@ class AsyncConnection:
         if self._exchange.cancelled():
             raise BrokenError("the request was interrupted")
         self._exchange.result()
+
+    def closed_by_server(self) -> bool:
+        if self._socket is None or self._exchange is None or not self._exchange.done():
+            return False
+        writer = self._connection._writer  # the loop closes the socket after a reset, and at the end of a TLS stream
+        return writer is None or writer.is_closing() or _await_readable(self._socket, 0)
 
     def _record_arrivals(self, reader: Any) -> None:
         """Make a StreamReader update received, because redis-py reports only complete replies."""

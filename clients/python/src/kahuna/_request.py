@@ -400,7 +400,7 @@ class Request:
                 if self._patient:
                     await self._await_majority(server, link, timeout)
                     timeout = min(2 * timeout, CALL_TIMEOUT)
-                elif _clock.now() - link.replied >= trusted:
+                elif _clock.now() - link.replied >= trusted or link.connection.closed_by_server():
                     await self._ping(server, link, min(timeout, pool.probe_timeout))
                 if self.scope.error() is not None:
                     raise BrokenError("the request was interrupted")
