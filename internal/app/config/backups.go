@@ -14,22 +14,22 @@ const encryptionKeyBytesMin = 16
 
 func backups(c *Config) []Setting {
 	return []Setting{
-		{Key: "backup-target", value: backupTarget(&c.BackupTarget),
+		{Key: "backup-target", value: backupTarget(&c.BackupTarget), Agreement: SameWithTarget,
 			Help: "Directory or s3://BUCKET/PREFIX for scheduled backups. Empty disables them. One of the nodes that " +
-				"have a target makes each backup, so give them the same backup settings."},
-		{Key: "backup-full-schedule", value: schedule(&c.BackupFullSchedule),
+				"have a target makes each backup."},
+		{Key: "backup-full-schedule", value: schedule(&c.BackupFullSchedule), Agreement: SameWithTarget,
 			Help: "When to start a new chain with a full backup. The first backup is made at once."},
-		{Key: "backup-incremental-schedule", value: schedule(&c.BackupIncrementalSchedule),
+		{Key: "backup-incremental-schedule", value: schedule(&c.BackupIncrementalSchedule), Agreement: SameWithTarget,
 			Help: "When to add an incremental backup to the newest chain. The cluster keeps the history since the " +
 				"last backup, whatever history-retention-ms is."},
-		{Key: "backup-keep-chains", value: integer(&c.BackupKeepChains, 0, 100000),
+		{Key: "backup-keep-chains", value: integer(&c.BackupKeepChains, 0, 100000), Agreement: SameWithTarget,
 			Help: "Number of full backups to keep in the target, each with its incremental backups. 0 keeps all."},
-		{Key: "backup-encryption-key", value: secret(&c.BackupEncryptionKey),
+		{Key: "backup-encryption-key", value: secret(&c.BackupEncryptionKey), Agreement: SameValue,
 			Help: "Random secret of at least 16 bytes. If it is set, the node encrypts and authenticates every backup " +
 				"that it makes, and restoring needs the same secret."},
 		{Key: "backup-encryption-key-alternate", value: secret(&c.BackupAlternateKey),
 			Help: "Previous backup-encryption-key, with which restore and backup verify also decrypt."},
-		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3.Endpoint, "an http or https URL, or empty"),
+		{Key: "backup-s3-endpoint", value: plainText(&c.BackupS3.Endpoint, "an http or https URL, or empty"), Agreement: SameWithTarget,
 			Help: "URL of the S3-compatible server, such as https://s3.eu-west-1.amazonaws.com. Required for S3."},
 		{Key: "backup-s3-region", value: plainText(&c.BackupS3.Region, "a region, or empty"),
 			Help: "Region of the bucket. If it is empty, the client asks the server."},

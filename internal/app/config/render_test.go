@@ -178,3 +178,13 @@ func defaultLiteral(s Setting) string {
 	}
 	return s.Default()
 }
+
+// A help text that asked for agreement without the mark would describe a rule that the status does not check.
+func TestOnlyTheMarkAsksForAgreement(t *testing.T) {
+	asks := regexp.MustCompile(`same (\w+ )?(value|settings)|on all nodes|on none`)
+	for _, s := range Settings() {
+		if marked := s.Agreement != 0; asks.MatchString(s.Help) != marked {
+			t.Errorf("%s has Agreement %d, but its help is %q", s.Key, s.Agreement, s.Help)
+		}
+	}
+}

@@ -5,11 +5,39 @@ type Setting struct {
 	Key     string
 	Help    string
 	NotFile bool // the setting locates the file, so it cannot be in it
-	value   value
+	// Agreement is zero if the nodes may differ in the setting.
+	Agreement Agreement
+	value     value
 	// small, if not 0, is the default with the smallest memory budget.
 	small int64
 	// onlyIfGiven is set if the value has no effect unless the operator sets it.
 	onlyIfGiven bool
+}
+
+// Agreement is a rule for the values of one setting on the nodes of a cluster. The setting's help states the
+// rule, and kahuna status names the nodes that break it.
+type Agreement int
+
+const (
+	// SameValue requires the same effective value on all nodes.
+	SameValue Agreement = iota + 1
+	// SameIfGiven is for a setting that the cluster stores. A node declares it only if it is given.
+	SameIfGiven
+	// SameOrAbsent is SameValue for a setting whose absence differs from every value.
+	SameOrAbsent
+	// SameWithTarget is SameValue among the nodes that have a backup-target.
+	SameWithTarget
+	// SeveralOrNone allows any values, but not that only one of several nodes has the setting.
+	SeveralOrNone
+)
+
+// agreementHelp has the sentence that each rule appends to a setting's help.
+var agreementHelp = map[Agreement]string{
+	SameValue:      " Use the same value on all nodes.",
+	SameIfGiven:    " If you set it, use the same value on all nodes.",
+	SameOrAbsent:   " Use the same value on all nodes, or set it on none.",
+	SameWithTarget: " Use the same value on all nodes that have a backup target.",
+	SeveralOrNone:  " In a cluster, set it on several nodes or on none.",
 }
 
 // section is a set of related settings.

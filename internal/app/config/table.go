@@ -37,6 +37,7 @@ func table(c *Config) []section {
 	for _, s := range sections {
 		for i := range s.settings {
 			row := &s.settings[i]
+			row.Help += agreementHelp[row.Agreement]
 			if n, ok := row.value.(number); ok && strings.Contains(row.Key, "-bytes") {
 				n.unit = byteUnit
 				row.value = n
@@ -77,7 +78,7 @@ func listeners(c *Config) []Setting {
 			Help: "Address for Redis clients. Serves every command and never redirects."},
 		{Key: "cluster-listen", value: address(&c.ClusterListen),
 			Help: "Address for Redis Cluster clients. Replies MOVED for keys whose leader is another node."},
-		{Key: "sentinel-listen", value: optionalAddress(&c.SentinelListen),
+		{Key: "sentinel-listen", value: optionalAddress(&c.SentinelListen), Agreement: SeveralOrNone,
 			Help: "Address for Redis Sentinel clients, usually with port 26379. It names a healthy node as the master \"kahuna\", " +
 				"needs no login and serves no data. Implies cut-off-closes-clients. Empty disables."},
 		{Key: "peer-listen", value: address(&c.PeerListen),
@@ -96,7 +97,7 @@ func listeners(c *Config) []Setting {
 
 func security(c *Config) []Setting {
 	return []Setting{
-		{Key: "requirepass", value: secret(&c.RequirePass),
+		{Key: "requirepass", value: secret(&c.RequirePass), Agreement: SameIfGiven,
 			Help: "Password of the default user. Rules stored in the cluster (ACL SETUSER default, CONFIG SET " +
 				"requirepass) take precedence. A flag is visible in the process list: prefer the file, the " +
 				"environment, or requirepass-file (KAHUNA_REQUIREPASS_FILE), which names a file with the password."},
@@ -156,9 +157,9 @@ func clients(c *Config) []Setting {
 				"longer elections, but waiting commands hold memory. A request above 64 KiB that has been sent gets " +
 				"8 s more per MiB, and one that waits for memory in a queue that advances gets five times as long. " +
 				"With slow disks or distant nodes, a command that waits for a transaction gets more time."},
-		{Key: "election-timeout-ms", value: milliseconds(&c.Timing.HeartbeatTimeout, 100*time.Millisecond, time.Minute),
+		{Key: "election-timeout-ms", value: milliseconds(&c.Timing.HeartbeatTimeout, 100*time.Millisecond, time.Minute), Agreement: SameValue,
 			Help: "Time without contact after which followers replace a frozen or unreachable leader. A leader whose " +
-				"process has ended is replaced at once. Use the same value on all nodes: at least five round trips " +
+				"process has ended is replaced at once. The value should be at least five round trips " +
 				"and above the longest pause of a machine, but well below request-timeout-ms."},
 		{Key: "replica-staleness-ms-max", value: milliseconds(&c.Router.MaxStaleness, 100*time.Millisecond, time.Hour),
 			Help: "Maximum staleness of READONLY replica reads on the cluster port. Reads that would be staler go " +
@@ -174,7 +175,7 @@ func clients(c *Config) []Setting {
 		{Key: "push-buffer-bytes-max", value: integer(&c.Server.PushBufferBytes, 64*kib, 4*gib), small: 8 * mib,
 			Help: "Maximum size of the pub/sub and MONITOR messages buffered for one connection. The server closes " +
 				"a connection that exceeds it."},
-		{Key: "notify-keyspace-events", value: eventClasses(&c.NotifyKeyspaceEvents),
+		{Key: "notify-keyspace-events", value: eventClasses(&c.NotifyKeyspaceEvents), Agreement: SameIfGiven,
 			Help: "Keyspace events to publish, in Redis's notation: K (__keyspace@0__), E (__keyevent@0__), g (del, " +
 				"expire), $ (set), x (expired), h (hashes), l (lists), s (sets), z (sorted sets), " +
 				"A (all). Empty disables. A new value takes effect once all nodes have it, or at once with CONFIG SET."},
@@ -213,9 +214,9 @@ func transactions(c *Config) []Setting {
 		{Key: "transaction-timeout-ms-max", value: milliseconds(&c.Transactions.TimeoutMax, time.Second, 5*time.Minute),
 			Help: "Maximum TIMEOUT that BEGIN accepts. A PESSIMISTIC transaction whose client hangs can block other " +
 				"PESSIMISTIC transactions this long."},
-		{Key: "transaction-writer-wait-ms", value: milliseconds(&c.Router.WriterWait, 0, 20*time.Second),
+		{Key: "transaction-writer-wait-ms", value: milliseconds(&c.Router.WriterWait, 0, 20*time.Second), Agreement: SameValue,
 			Help: "Time that a write waits for the locks of PESSIMISTIC transactions, plus the time that a slow cluster needs for them. It then takes the locks away, " +
-				"and the transactions get CONFLICT. With 0, writes ignore these locks. Use the same value on all nodes."},
+				"and the transactions get CONFLICT. With 0, writes ignore these locks."},
 		{Key: "transaction-bytes-max", value: integer(&c.Transactions.WorkingBytesMax, 64*kib, 2*gib), small: 16 * mib,
 			Help: "Maximum memory for one transaction. Each key that it reads or writes counts 256 bytes plus twice " +
 				"its length, and each new value counts its size. Outside BEGIN, collections may add four times as much."},
@@ -307,7 +308,7 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "zone", value: nodeName(&c.Zone),
 			Help: "Failure domain of this node, such as a rack or data center. Replicas of a partition are placed " +
 				"in different zones where possible."},
-		{Key: "replication-factor", value: integer(&c.Replication, 1, placement.MaxReplicas),
+		{Key: "replication-factor", value: integer(&c.Replication, 1, placement.MaxReplicas), Agreement: SameIfGiven,
 			Help: "Number of replicas per partition in a new cluster; CONFIG SET changes it later. A majority must be " +
 				"up: 3 replicas tolerate one failure, 5 tolerate two. Each replica adds CPU, network and disk cost to every write."},
 		{Key: "node-dead-after-ms", value: milliseconds(&c.Limits.DeadAfter, 5*time.Second, 30*day),
@@ -322,15 +323,15 @@ func clusterSettings(c *Config) []Setting {
 		{Key: "upgrade-finalize", value: choice(&c.UpgradeFinalize, "auto", "manual"),
 			Help: "When the cluster version rises after an upgrade: auto, as soon as every member runs the new build, or " +
 				"manual, on NODE FINALIZE. One member with manual is enough. Nodes can be rolled back until then."},
-		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30), onlyIfGiven: true,
+		{Key: "split-ops-per-second", value: integer(&c.Limits.SplitLoad, 0, 1<<30), onlyIfGiven: true, Agreement: SameOrAbsent,
 			Help: "Split a partition that sustains this many reads and writes per second for a minute, if there are " +
 				"other nodes and a split halves the load. Without this setting, a partition is split if its leader is saturated, " +
 				"other nodes can take its load, and few transactions would cross the border. " +
-				"Set it on all nodes or on none. 0 disables all splits by load."},
-		{Key: "split-bytes", value: integer(&c.Limits.SplitBytes, 0, 1024*gib),
+				"0 disables all splits by load."},
+		{Key: "split-bytes", value: integer(&c.Limits.SplitBytes, 0, 1024*gib), Agreement: SameOrAbsent,
 			Help: "Split a partition that reaches this size. Smaller partitions move faster. By default " +
 				"a partition that every node holds stays whole up to 5 GiB. Setting this at all, even to its default, removes that exception. " +
-				"Set it on all nodes or on none. 0 disables."},
+				"0 disables."},
 		{Key: "merge-after-ms", value: milliseconds(&c.Limits.MergeAfter, 0, 30*day),
 			Help: "Merge adjacent partitions that have been unchanged this long, if they are small and idle or their " +
 				"border costs more than it gains. Never goes below the initial partition count. 0 disables."},
@@ -365,7 +366,7 @@ func clusterSettings(c *Config) []Setting {
 
 func history(c *Config) []Setting {
 	return []Setting{
-		{Key: "history-retention-ms", value: milliseconds(&c.GC.Retention, gc.MinRetention, gc.MaxRetention),
+		{Key: "history-retention-ms", value: milliseconds(&c.GC.Retention, gc.MinRetention, gc.MaxRetention), Agreement: SameIfGiven,
 			Help: "Time for which old versions and deletions stay readable with ASOF. Every overwritten value uses " +
 				"disk space this long. The minimum exceeds the lifetime of any transaction. SNAPSHOT HOLD keeps " +
 				"history longer. A new value takes effect once all nodes have it. CONFIG SET overrides it for the whole " +

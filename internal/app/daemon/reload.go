@@ -83,9 +83,12 @@ func (r *reloader) apply(cfg *config.Config) {
 			pending = append(pending, v.Key)
 		}
 	}
-	own, started := declaredValues(cfg), declaredValues(r.cfg)
-	for _, name := range restartSettings {
-		own[name] = started[name]
+	own, table := declaredValues(cfg), config.ByKey()
+	for key, started := range declaredValues(r.cfg) {
+		needsRestart := table[key].Agreement != config.SameIfGiven && !isBackupSetting(key)
+		if needsRestart {
+			own[key] = started
+		}
 	}
 	if password := r.applied[settings.Password]; password != "" {
 		own[settings.Password] = fingerprint(password)
@@ -96,6 +99,8 @@ func (r *reloader) apply(cfg *config.Config) {
 	}
 	r.log.Info().Strs("changed", changed).Msg("reloaded the settings")
 }
+
+func isBackupSetting(key string) bool { return strings.HasPrefix(key, "backup-") }
 
 // set applies one changed setting of cfg. It reports false if that needs a restart.
 func (r *reloader) set(key, value string, cfg *config.Config) (live bool, err error) {
@@ -109,7 +114,7 @@ func (r *reloader) set(key, value string, cfg *config.Config) (live bool, err er
 		// apply declares them to the cluster.
 	case key == secretSetting || key == alternateSecretSetting:
 		return r.setSecrets(cfg)
-	case strings.HasPrefix(key, "backup-"):
+	case isBackupSetting(key):
 		return true, r.setBackups(cfg)
 	default:
 		return handler.SetConfig(key, value)

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,57 +18,55 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// The settings that must be the same on all nodes, besides settings.Password.
+// The declared settings that this package refers to by name. config.Agreement selects what a node declares.
 const (
 	eventsSetting      = "notify-keyspace-events"
 	retentionSetting   = "history-retention-ms"
 	replicationSetting = "replication-factor"
 	leaderZonesSetting = "leader-zones"
-	electionSetting    = "election-timeout-ms"
-	splitBytesSetting  = "split-bytes"
-	splitLoadSetting   = "split-ops-per-second"
+	endpointSetting    = "backup-s3-endpoint"
 	backupKeySetting   = "backup-encryption-key"
 	targetSetting      = "backup-target"
 	fullSetting        = "backup-full-schedule"
 	incrementalSetting = "backup-incremental-schedule"
 )
 
-// restartSettings are the declared settings that a reload cannot change.
-var restartSettings = []string{electionSetting, splitBytesSetting, splitLoadSetting}
-
-// declaredValues returns what a node with the configuration cfg declares to its cluster.
+// declaredValues returns what a node with the configuration cfg declares to its cluster. Nodes of different
+// releases compare these texts, so the form of a released one must not change.
 func declaredValues(cfg *config.Config) settings.Values {
-	own := settings.Values{
-		electionSetting:  milliseconds(cfg.Timing.HeartbeatTimeout),
-		backupKeySetting: fingerprint(cfg.BackupEncryptionKey),
-		// These two are also declared if they are not given, so that such a node differs from one that has them.
-		splitBytesSetting: "",
-		splitLoadSetting:  "",
-	}
-	if cfg.Given(splitBytesSetting) {
-		own[splitBytesSetting] = fmt.Sprint(cfg.Limits.SplitBytes)
-	}
-	if cfg.Given(splitLoadSetting) {
-		own[splitLoadSetting] = fmt.Sprint(cfg.Limits.SplitLoad)
-	}
-	if cfg.RequirePass != "" {
-		own[settings.Password] = fingerprint(cfg.RequirePass)
-	}
-	if cfg.Given(eventsSetting) {
-		own[eventsSetting] = commands.CanonicalEvents(cfg.NotifyKeyspaceEvents)
-	}
-	if cfg.Given(retentionSetting) {
-		own[retentionSetting] = milliseconds(cfg.GC.Retention)
-	}
-	if cfg.Given(replicationSetting) {
-		own[replicationSetting] = strconv.Itoa(cfg.Replication)
-	}
-	if cfg.BackupTarget != "" {
-		own[targetSetting] = cfg.BackupTarget
-		own[fullSetting] = cfg.BackupFullSchedule
-		own[incrementalSetting] = cfg.BackupIncrementalSchedule
+	own, table, secrets := settings.Values{}, config.ByKey(), cfg.Secrets()
+	for _, v := range cfg.Values() {
+		s := table[v.Key]
+		if !declares(cfg, s) {
+			continue
+		}
+		switch {
+		case s.Agreement == config.SameOrAbsent && !cfg.Given(s.Key):
+			own[s.Key] = ""
+		case s.Secret():
+			own[s.Key] = fingerprint(secrets[s.Key])
+		case s.Key == endpointSetting: // A URL can contain credentials.
+			own[s.Key] = fingerprint(strings.TrimSuffix(v.Text, "/"))
+		case s.Key == eventsSetting:
+			own[s.Key] = commands.CanonicalEvents(v.Text)
+		default:
+			own[s.Key] = v.Text
+		}
 	}
 	return own
+}
+
+// declares reports whether a node with the configuration cfg declares the setting s.
+func declares(cfg *config.Config, s config.Setting) bool {
+	switch {
+	case s.Key == settings.Password: // An empty password is none, even if it is given.
+		return cfg.RequirePass != ""
+	case s.Agreement == config.SameIfGiven:
+		return cfg.Given(s.Key)
+	case s.Agreement == config.SameWithTarget:
+		return cfg.BackupTarget != ""
+	}
+	return s.Agreement != 0
 }
 
 // fingerprint returns the first 24 bits of a secret's hash, in the form of an ACL rule. They show that
@@ -83,24 +80,26 @@ func parseMilliseconds(text string) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// sharedSettings connects the settings that must be the same on all nodes to their subsystems.
+// sharedSettings connects the settings that the cluster stores to their subsystems, and adds those that the nodes
+// only compare.
 func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 	history := k.node.GC().History()
-	return []settings.Setting{
+	all := []settings.Setting{
 		{Name: settings.Password, Local: true, Storage: k.defaultUserStorage(h.Auth())},
 		{Name: eventsSetting, Apply: h.SetEvents},
 		{Name: retentionSetting, Default: milliseconds(gc.DefaultConfig().Retention), Storage: retentionStorage(history),
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
 		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},
 		{Name: leaderZonesSetting, Local: true, Storage: k.leaderZonesStorage()},
-		{Name: electionSetting, Local: true},
-		{Name: splitBytesSetting, Local: true, PresenceMatters: true},
-		{Name: splitLoadSetting, Local: true, PresenceMatters: true},
-		{Name: backupKeySetting, Local: true},
-		{Name: targetSetting, Local: true},
-		{Name: fullSetting, Local: true},
-		{Name: incrementalSetting, Local: true},
 	}
+	for _, s := range config.Settings() {
+		stored := slices.ContainsFunc(all, func(other settings.Setting) bool { return other.Name == s.Key })
+		if s.Agreement != 0 && !stored {
+			all = append(all, settings.Setting{Name: s.Key, Local: true,
+				PresenceMatters: s.Agreement == config.SameOrAbsent, Redundant: s.Agreement == config.SeveralOrNone})
+		}
+	}
+	return all
 }
 
 func (k *kahunaNode) defaultUserStorage(users *auth.Service) *settings.Storage {

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -168,11 +169,56 @@ func TestRetentionIsTheClusters(t *testing.T) {
 
 func TestSplitSettingsAreComparedWithTheirPresence(t *testing.T) {
 	simulate(t, configWith(t), 2, func(s *simulated) {
-		s.startWith(2, splitBytesSetting, "512MiB", splitLoadSetting, "50000") // These are the defaults.
-		for _, name := range []string{splitBytesSetting, splitLoadSetting} {
+		s.startWith(2, "split-bytes", "512MiB", "split-ops-per-second", "50000") // These are the defaults.
+		for _, name := range []string{"split-bytes", "split-ops-per-second"} {
 			s.expectStatus(0, health.Healthy, name+" on n2 differs")
 		}
 	})
+}
+
+func TestMarkedSettingsAreCompared(t *testing.T) {
+	simulate(t, configWith(t), 2, func(s *simulated) {
+		s.startWith(2, "transaction-writer-wait-ms", "0", "sentinel-listen", "127.0.0.1:0")
+		r := &reloader{kahunaNode: s.servers[2].kahunaNode, applied: reloadable(s.cfg)}
+		for range 2 {
+			s.expectStatus(0, health.Healthy, "transaction-writer-wait-ms on n2 differs")
+			s.expectStatus(0, health.Healthy, "sentinel-listen is set only on n2")
+			r.apply(configWith(t)) // Both settings need a restart, so the warnings stay.
+			time.Sleep(3 * time.Second)
+		}
+		s.startWith(2, "transaction-writer-wait-ms", "1s") // This is the default.
+		s.expectStatus(0, health.Healthy, "")
+	})
+}
+
+// Nodes of other releases compare these texts with their own.
+func TestDeclaredValues(t *testing.T) {
+	want := map[string]string{"election-timeout-ms": "1000", "transaction-writer-wait-ms": "1000", "sentinel-listen": "",
+		"split-bytes": "", "split-ops-per-second": "", backupKeySetting: fingerprint("")}
+	if got := declaredValues(configWith(t)); !maps.Equal(got, want) {
+		t.Errorf("by default, a node declares %v, want %v", got, want)
+	}
+	const secret, endpoint = "0123456789abcdef", "http://user:password@127.0.0.1:1"
+	var pairs []string
+	for _, c := range []struct{ key, given, declared string }{
+		{"requirepass", secret, fingerprint(secret)},
+		{backupKeySetting, secret, fingerprint(secret)},
+		{endpointSetting, endpoint + "/", fingerprint(endpoint)},
+		{eventsSetting, "KEA", "AKE"},
+		{retentionSetting, "2h", "7200000"},
+		{replicationSetting, "5", "5"},
+		{"split-bytes", "1MiB", "1048576"},
+		{targetSetting, "/backups", "/backups"},
+		{fullSetting, "", "@daily"},
+		{incrementalSetting, "10m", "10m"},
+		{"backup-keep-chains", "", "7"},
+	} {
+		pairs = append(pairs, c.key, c.given)
+		want[c.key] = c.declared
+	}
+	if got := declaredValues(configWith(t, pairs...)); !maps.Equal(got, want) {
+		t.Errorf("the node declares %v, want %v", got, want)
+	}
 }
 
 func TestReplicationFactorChanges(t *testing.T) {

@@ -41,6 +41,8 @@ func (s *Service) compare(state *placement.State) (all []Difference) {
 			c.passwordsWith(value)
 		case c.Name == Password:
 			c.passwords()
+		case c.Redundant:
+			c.redundancy()
 		case from == fromSet:
 			c.report(c.declaring(func(own string) bool { return own != value }),
 				"on %s has no effect, because the cluster uses %q; correct it there, or change it with CONFIG SET", value)
@@ -111,6 +113,17 @@ func (c *comparison) withEachOther() {
 		advice += " or remove it from all, because even setting its default has an effect"
 	}
 	c.report(others, "on %s differs from that on %s; %s", c.names(most), advice)
+}
+
+// redundancy reports the only one of several members that has the setting. It reports nothing while a member
+// does not declare the setting, because that member may have it too.
+func (c *comparison) redundancy() {
+	others := len(c.state.Members()) - 1
+	without := c.declaring(func(value string) bool { return value == "" })
+	if others > 0 && len(without) == others {
+		c.report(c.declaring(func(value string) bool { return value != "" }),
+			"is set only on %s, so the clients that use it cannot fail over; set it on the other nodes too")
+	}
 }
 
 // passwordsWith compares the passwords with the rules of the stored default user.

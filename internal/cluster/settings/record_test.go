@@ -11,7 +11,7 @@ import (
 
 // play applies steps to an empty record, and returns it with the cluster state. "+a" adds node a,
 // and "-a" removes it. "a=x" declares the value x, and "a=" none; "a!=x" does so as a founder. "set=x"
-// stores x as Service.Set does.
+// stores x as Service.Set does. "a=_" declares an empty value.
 func play(t *testing.T, setting Setting, steps string) (*record, *placement.State) {
 	t.Helper()
 	r, _ := decodeRecord(nil)
@@ -28,7 +28,7 @@ func play(t *testing.T, setting Setting, steps string) (*record, *placement.Stat
 		default:
 			d := declaration{node: name[:1], values: Values{}, founding: len(name) > 1}
 			if value != "" {
-				d.values[setting.Name] = value
+				d.values[setting.Name] = strings.Trim(value, "_")
 			}
 			r.declare(d, state, []Setting{setting})
 			once := r.encode()
@@ -96,6 +96,30 @@ func TestPasswordIsRequired(t *testing.T) {
 		}
 		if locked := r.requiresPassword("a") && r.Nodes["a"][Password] == ""; locked != (c.want == refused) {
 			t.Errorf("%s: node a refuses clients: %v", c.name, locked)
+		}
+	}
+}
+
+func TestLocalSettingsAreCompared(t *testing.T) {
+	same, redundant := Setting{Name: "s", Local: true}, Setting{Name: "s", Local: true, Redundant: true}
+	for _, c := range []struct {
+		name        string
+		setting     Setting
+		steps, want string
+	}{
+		{"one node differs", same, "+a +b +c a=1 b=1 c=2", "s on c differs"},
+		{"an older release declares nothing", same, "+a +b a=1 b=", ""},
+		{"a rollback withdraws the value", same, "+a +b a=1 b=2 b=", ""},
+		{"one of three has it", redundant, "+a +b +c a=_ b=1 c=_", "s is set only on b"},
+		{"two of three have it", redundant, "+a +b +c a=_ b=1 c=2", ""},
+		{"the second is removed", redundant, "+a +b +c a=_ b=1 c=2 -c", "s is set only on b"},
+		{"none has it", redundant, "+a +b a=_ b=_", ""},
+		{"a single node has it", redundant, "+a a=1", ""},
+		{"an older release may have it", redundant, "+a +b +c a=_ b=1 c=", ""},
+	} {
+		r, state := play(t, c.setting, c.steps)
+		if got := outcome(c.setting, r, state); !strings.Contains(got, c.want) || strings.Contains(got, "[") != (c.want != "") {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }

@@ -38,10 +38,14 @@ type Setting struct {
 	// Default is the value of a node that declares none.
 	Default string
 	// Local means that declarations never become the value of the cluster. They are only compared.
+	// The comparison omits a node that does not declare the setting, such as one of an older release.
 	Local bool
 	// PresenceMatters means that giving the setting has an effect even with its default value. A node
 	// without it declares an empty value.
 	PresenceMatters bool
+	// Redundant means that the values may differ, but that the cluster must not depend on one node for the
+	// setting. A node without it declares an empty value.
+	Redundant bool
 	// Storage is nil unless Set must store the value together with the state that it governs.
 	Storage *Storage
 	// Apply, if not nil, is called with the first value and with each change. It must not block.
