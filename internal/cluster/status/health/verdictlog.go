@@ -13,6 +13,8 @@ const reasonInterval = time.Minute
 // verdictLog logs the changes of the verdict, so that the log can explain an alert after the fault has ended.
 type verdictLog struct {
 	log zerolog.Logger
+	// severity is that of the previous report, whether or not it was logged.
+	severity int
 
 	// These describe the last line.
 	verdict Verdict
@@ -20,7 +22,14 @@ type verdictLog struct {
 	at      time.Duration // on the monotonic clock
 }
 
+// observe logs a worse verdict only if it lasts for a second report, because a single report can fall into a
+// planned change of leader.
 func (l *verdictLog) observe(r *Report, now time.Duration) {
+	worse := r.Verdict.Severity() > l.severity
+	l.severity = r.Verdict.Severity()
+	if worse {
+		return
+	}
 	newReason := r.Verdict != Healthy && r.Reason != l.reason && now-l.at >= reasonInterval
 	if r.Verdict == l.verdict && !newReason {
 		return

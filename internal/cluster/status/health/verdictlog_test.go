@@ -18,13 +18,18 @@ func TestVerdictLog(t *testing.T) {
 		level   string // "" if nothing is logged
 	}{
 		{0, Healthy, "3 nodes up", "info"},
-		{100, Healthy, "4 nodes up", ""},
+		{96, Unavailable, "no leader", ""},
+		{98, Healthy, "4 nodes up", ""},
+		{100, Degraded, "a sync takes 390ms", ""},
 		{102, Degraded, "a sync takes 400ms", "warn"},
 		{104, Degraded, "a sync takes 410ms", ""},
 		{162, Degraded, "n2 is down", "warn"},
 		{400, Degraded, "n2 is down", ""},
-		{402, Unavailable, "no leader", "warn"},
-		{404, Healthy, "4 nodes up", "info"},
+		{402, Unavailable, "no leader", ""},
+		{404, Unavailable, "no leader", "warn"},
+		{406, Healthy, "4 nodes up", "info"},
+		{408, Unavailable, "no leader", ""},
+		{410, Degraded, "n2 is down", "warn"}, // A fault is logged even if its verdict alternates.
 	} {
 		out.Reset()
 		l.observe(&Report{Verdict: c.verdict, Reason: c.reason}, c.second*time.Second)
