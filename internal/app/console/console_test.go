@@ -91,3 +91,40 @@ func TestLinesAreCutWithinBinaryData(t *testing.T) {
 		t.Errorf("the lines end with %q", got[len(got)-50:])
 	}
 }
+
+// testPage stands in for the request of a user who may run no action.
+type testPage struct{ *request }
+
+func (testPage) May(...string) bool { return false }
+
+func TestPagesNameTheSentinelMaster(t *testing.T) {
+	for master, tags := range map[string]int{"": 0, "a": 1, "twin": 0} {
+		report := &health.Report{SentinelMaster: master,
+			Nodes: []health.Node{{Name: "a"}, {Name: "a", Replaced: true}, {Name: "twin"}, {Name: "twin"}}}
+		for name, data := range map[string]any{
+			"overview":   &overview{Report: report},
+			"operations": &operations{Cluster: section[*health.Report]{Value: report}, Backups: section[backups]{Problem: &problem{}}},
+		} {
+			var page strings.Builder
+			if err := templates()[name].ExecuteTemplate(&page, "content", testPage{&request{Data: data}}); err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.Count(page.String(), ">Sentinel master<"); got != tags {
+				t.Errorf("with the master %q, %s marks %d nodes, want %d", master, name, got, tags)
+			}
+			want := name == "overview" && master != ""
+			if got := strings.Contains(page.String(), "Sentinel master: "+master); got != want {
+				t.Errorf("the summary of %s names the master %q: %v, want %v", name, master, got, want)
+			}
+		}
+	}
+}
+
+func TestLockPagesDoNotCallATTLALease(t *testing.T) {
+	for _, name := range []string{"lock", "locks"} {
+		source, err := files.ReadFile("templates/" + name + ".html")
+		if err != nil || strings.Contains(string(source), "Lease left") {
+			t.Errorf("the template %s is missing or calls a TTL a lease: %v", name, err)
+		}
+	}
+}

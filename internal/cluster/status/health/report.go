@@ -195,6 +195,13 @@ func (r *Report) NodeCount() int {
 	return len(nodesWhere(r, func(n *Node) bool { return !n.Replaced }))
 }
 
+// IsSentinelMaster reports whether n is the only current member with the name of the Sentinel master. Nodes on one
+// machine have the same name by default.
+func (r *Report) IsSentinelMaster(n *Node) bool {
+	named := func(n *Node) bool { return n.Name == r.SentinelMaster && !n.Replaced }
+	return named(n) && len(nodesWhere(r, named)) == 1
+}
+
 // PartitionsWith returns the partitions, including the meta group, that have the verdict v.
 func (r *Report) PartitionsWith(v Verdict) (some []Partition) {
 	for _, p := range r.Partitions {
