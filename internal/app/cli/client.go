@@ -19,6 +19,8 @@ func clientFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "addr", Usage: "servers as HOST[:PORT] or redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB], comma-separated and tried in order [$KAHUNA_ADDR]",
 			DefaultText: "$KAHUNA_LISTEN, else " + config.Default().Listen},
+		&cli.StringFlag{Name: "config", Usage: "a server's settings file, for its address, TLS files and password; " +
+			"only status, cli and ping take more than the password from the variable's file [$KAHUNA_CONFIG]", DefaultText: "none"},
 		&cli.StringFlag{Name: "user", Usage: "ACL user name [$KAHUNA_USER]", DefaultText: "the default user"},
 		&cli.StringFlag{Name: "password", Usage: "password; prefer the environment variable, which the process list does not show [$KAHUNA_PASSWORD]", DefaultText: "none"},
 		&cli.StringFlag{Name: "password-file", Usage: "file that contains the password [$KAHUNA_PASSWORD_FILE]", DefaultText: "none"},

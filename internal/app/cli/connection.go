@@ -13,8 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/urfave/cli/v2"
+	"sync/atomic"
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
@@ -56,9 +55,9 @@ func (c *invocation) optionOr(flag, fromURL string) string {
 	return cmp.Or(fromURL, c.variable(flag))
 }
 
-// clientOptions returns the connection settings. Flags override a URL, which overrides the other
+// baseOptions is clientOptions without the server's own password. Flags override a URL, which overrides the other
 // variables. Without an address, the client connects to the server that shares its environment.
-func (c *invocation) clientOptions() (o client.Options, err error) {
+func (c *invocation) baseOptions() (o client.Options, err error) {
 	var url access
 	o.Addrs, url, err = parseAddresses(c.option("addr"))
 	if err != nil {
@@ -81,7 +80,7 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	if len(o.Addrs) > 0 {
 		return o, nil
 	}
-	own, err := c.ownServer(false)
+	own, err := c.ownServer()
 	if err != nil {
 		return o, usage(err)
 	}
@@ -95,24 +94,66 @@ func (c *invocation) clientOptions() (o client.Options, err error) {
 	return o, nil
 }
 
-// operatorOptions is clientOptions with the server's own password, if the command line has none. That
+// clientOptions returns the connection settings, with the server's own password if the command line has none. That
 // goes to an address of --addr only if --config is given too.
-func operatorOptions(c *invocation) (client.Options, error) {
-	o, err := c.clientOptions()
-	if err != nil || o.Password != "" || c.option("addr") != "" && !c.IsSet("config") {
+func (c *invocation) clientOptions() (client.Options, error) {
+	o, err := c.baseOptions()
+	otherServer := c.option("addr") != "" && !c.IsSet("config")
+	probe := c.Command.Name == "ping" // A probe must work without access to the password.
+	needsNoLogin := probe && !c.Bool("ready")
+	switch {
+	case err != nil || o.Password != "" || otherServer || needsNoLogin:
 		return o, err
+	case c.followsConfig() && !probe:
+		own, err := c.ownServer(passwordKeys...)
+		if err != nil {
+			return o, usage(err)
+		}
+		o.Password = own.RequirePass
+	case c.option("config") != "":
+		o.GetPassword = c.passwordOnDemand(o)
 	}
-	own, err := c.ownServer(true)
-	if err != nil {
-		return o, usage(err)
-	}
-	o.Password = own.RequirePass
 	return o, nil
 }
 
-// operatorConfigFlag returns the flag of the subcommands that use operatorOptions.
-func operatorConfigFlag() cli.Flag {
-	return &cli.StringFlag{Name: "config", Usage: "the server's settings file, for its address, TLS files and password [$KAHUNA_CONFIG]", DefaultText: "none"}
+// followsConfig reports whether a settings file selects the server. KAHUNA_CONFIG alone does so only for the
+// operator's subcommands. An application's script may inherit that variable, and must not take its locks
+// in another cluster because of it.
+func (c *invocation) followsConfig() bool {
+	return c.IsSet("config") || slices.Contains([]string{"status", "cli", "ping"}, c.Command.Name)
+}
+
+// passwordKeys are the settings that locate the server's own password.
+var passwordKeys = []string{"config", "requirepass", "requirepass-file"}
+
+// passwordOnDemand returns a function that reads the server's own password, but only if the server of o refuses
+// a connection without one. So the settings file can neither break a connection that needs no password, nor replace
+// the user of a client certificate.
+func (c *invocation) passwordOnDemand(o client.Options) func(context.Context) (string, error) {
+	// The function keeps its first conclusive result, because a restarting server gives none.
+	var known atomic.Pointer[string]
+	return func(ctx context.Context) (string, error) {
+		if password := known.Load(); password != nil {
+			return *password, nil
+		}
+		anonymous := client.New(o)
+		defer anonymous.Close()
+		_, err := anonymous.Do(ctx, "PING")
+		if err == nil {
+			known.Store(new(string))
+		}
+		refusal, refused := errors.AsType[*client.ServerError](err)
+		if !refused || refusal.Prefix() != "NOAUTH" {
+			return "", nil
+		}
+		own, err := c.ownServer(passwordKeys...)
+		usable := err == nil && (c.IsSet("config") || reachable(own.Listen) == o.Addrs[0])
+		if !usable {
+			return "", nil // The caller gets NOAUTH, whose hint names the flags.
+		}
+		known.Store(&own.RequirePass)
+		return own.RequirePass, nil
+	}
 }
 
 // rereadPassword returns a function that reads the password file again, or nil if there is no regular file. A pipe can
@@ -185,16 +226,14 @@ func (c *invocation) loadTLS(prefix string, on bool) (*tls.Config, error) {
 }
 
 // ownServer returns the listeners' settings of the server that shares this environment. It ignores
-// the other variables, so that an invalid one does not affect a client. Only commands with a --config
-// flag read the settings file.
-func (c *invocation) ownServer(withPassword bool) (*config.Config, error) {
+// the other variables, so that an invalid one does not affect a client. It also reads the settings
+// that more names.
+func (c *invocation) ownServer(more ...string) (*config.Config, error) {
 	keys := []string{"listen", "admin-listen", "listen-tls", "admin-listen-tls", "tls-cert-file", "tls-key-file", "tls-ca-cert-file"}
-	if slices.Contains(flagNames(c.Command.Flags), "config") {
+	if c.followsConfig() {
 		keys = append(keys, "config")
 	}
-	if withPassword {
-		keys = append(keys, "requirepass", "requirepass-file")
-	}
+	keys = append(keys, more...)
 	environ := slices.DeleteFunc(slices.Clone(c.environ), func(entry string) bool {
 		name, _, _ := strings.Cut(strings.ToUpper(entry), "=")
 		return !slices.ContainsFunc(keys, func(key string) bool { return config.EnvName(key) == name })

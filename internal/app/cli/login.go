@@ -6,14 +6,12 @@ import (
 	"strings"
 
 	"kahuna/client"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/text"
 	"kahuna/internal/redis/auth"
 )
 
 // hintLogin adds the flags to use if err is a failed login.
-//
-// Only the subcommands of operatorOptions log in with the server's own password. For the others, that would replace
-// the user of a client certificate, and the settings file would replace their address.
 func (c *invocation) hintLogin(err error) error {
 	refusal, replied := errors.AsType[*client.ServerError](err)
 	var hint string
@@ -21,7 +19,12 @@ func (c *invocation) hintLogin(err error) error {
 	case !replied:
 		return hintCertificate(err)
 	case refusal.Prefix() == "NOAUTH":
-		hint = "log in with --password-file or --password"
+		// The reply to HELLO explains that command's syntax, which the user has not typed.
+		if strings.HasPrefix(refusal.Text, "NOAUTH HELLO ") {
+			message := strings.Replace(err.Error(), refusal.Text, "NOAUTH Authentication required.", 1)
+			err = exit.With(exit.Code(err), errors.New(message))
+		}
+		hint = "log in with --password-file or --password, or pass the server's --config"
 		if file := c.variable("requirepass-file"); file != "" && c.option("addr") == "" {
 			hint = "log in with --password-file " + text.ShellWord(file)
 		}

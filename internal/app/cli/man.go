@@ -46,13 +46,15 @@ func manCommand() *cli.Command {
 func manPage(app *cli.App) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, manHead, version.Number, roff(app.Usage))
-	shared := flagNames(clientFlags())
+	shared := func(f cli.Flag) bool { // The name is not enough, because --config of the server has another meaning.
+		return slices.ContainsFunc(clientFlags(), func(other cli.Flag) bool { return other.String() == f.String() })
+	}
 	eachCommand(app.Commands, "", func(name string, c *cli.Command) {
 		fmt.Fprintf(&b, ".SS kahuna %s %s\n%s.\n", roff(name), roff(c.ArgsUsage), roff(strings.ToUpper(c.Usage[:1])+c.Usage[1:]))
 		if c.Description != "" {
 			fmt.Fprintf(&b, ".PP\n%s\n", roff(c.Description))
 		}
-		writeManFlags(&b, slices.DeleteFunc(slices.Clone(c.Flags), func(f cli.Flag) bool { return slices.Contains(shared, f.Names()[0]) }))
+		writeManFlags(&b, slices.DeleteFunc(slices.Clone(c.Flags), shared))
 	})
 	b.WriteString(".SH CONNECTION OPTIONS\n")
 	writeManFlags(&b, clientFlags())

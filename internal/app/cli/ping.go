@@ -23,7 +23,6 @@ func pingCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait", Value: pingTimeoutDefault}, jsonFlag(),
 		&cli.BoolFlag{Name: "ready", Usage: "check that the server can serve commands: asks /readyz on admin-listen, or --addr for a timestamp"},
-		&cli.StringFlag{Name: "config", Usage: "the server's settings file, for its addresses and TLS files [$KAHUNA_CONFIG]", DefaultText: "none"},
 		&cli.StringFlag{Name: "listen", Usage: "the server's setting of this name [$KAHUNA_LISTEN]", DefaultText: config.Default().Listen},
 		&cli.StringFlag{Name: "admin-listen", Usage: "the server's setting of this name [$KAHUNA_ADMIN_LISTEN]", DefaultText: config.Default().AdminListen},
 	}, clientFlags()...)
@@ -58,7 +57,7 @@ func sendPing(c *session) error {
 
 // pingReady exits with 0 only if the server can serve commands.
 func pingReady(c *invocation) error {
-	own, err := c.ownServer(false)
+	own, err := c.ownServer()
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}

@@ -26,7 +26,7 @@ func sendFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "stdin", Usage: "read the last argument from standard input"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for a connection and the reply", Value: callTimeoutDefault,
 			DefaultText: fmt.Sprintf("%v for a connection, unlimited for the reply", callTimeoutDefault)},
-		jsonFlag(), operatorConfigFlag(),
+		jsonFlag(),
 	}, clientFlags()...)
 }
 
@@ -89,7 +89,7 @@ func send(c *invocation) error {
 	if c.Duration("timeout") <= 0 {
 		return usage(fmt.Errorf("--timeout is %v, must be positive; without it, kahuna cli waits for the reply", c.Duration("timeout")))
 	}
-	o, err := operatorOptions(c)
+	o, err := c.clientOptions()
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,6 @@ func statusCommand() *cli.Command {
 		&cli.BoolFlag{Name: "wait", Usage: "wait until all nodes are up and all replicas have caught up"},
 		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch and --wait", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
-		operatorConfigFlag(),
 	}, clientFlags()...)
 	command := clientCommand("status", "", "show the health of the cluster", flags, counted(0, 0, status))
 	command.Description = "Exit codes: 0 healthy; 1 degraded; 2 something is unavailable, or no server responds;\n" +
@@ -44,7 +43,7 @@ func statusCommand() *cli.Command {
 var verdictCodes = map[health.Verdict]int{health.Degraded: exit.Degraded, health.Unavailable: exit.Down}
 
 func status(c *invocation) error {
-	o, err := operatorOptions(c)
+	o, err := c.clientOptions()
 	switch {
 	case err != nil:
 		return err
