@@ -78,6 +78,7 @@ func (r *stageRun) plan(j job) load.Plan {
 }
 
 // runJob adds a round to the job's cell. It repeats the round once if the layout changed during it.
+// The part "cloud" repeats no round, because a stall that causes an election belongs to its result.
 func (r *stageRun) runJob(ctx context.Context, j job, round int, position string) {
 	plan := r.plan(j)
 	var result report.Round
@@ -93,7 +94,7 @@ func (r *stageRun) runJob(ctx context.Context, j job, round int, position string
 		if ctx.Err() != nil {
 			return // discard the interrupted cell
 		}
-		if result.LayoutChange == "" || result.Failure != "" {
+		if result.LayoutChange == "" || result.Failure != "" || j.target.group.part == report.Cloud {
 			break
 		}
 	}
@@ -126,7 +127,12 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 		},
 		End: func() { m.end.readUsage(t.inst); m.end.readSyncs(ctx, t.inst) },
 	}
-	result := load.Run(ctx, plan, workers, window)
+	run := load.Run
+	if t.group.part == report.Cloud {
+		run = load.RunPoisson
+		plan.Rate = t.group.setup.Rate
+	}
+	result := run(ctx, plan, workers, window)
 	round := roundOf(result, m)
 	profiling.Wait()
 	if round.Layout = layout; layout != nil {

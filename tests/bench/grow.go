@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/tests/bench/load"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
@@ -21,7 +22,7 @@ const (
 // grows reports whether the target is the cluster of the part "scale" that has default settings.
 func (t *target) grows() bool { return t.group.part == report.Scale && t.group.setup.Splits }
 
-// grow keeps the targets that grow under load until they have chosen their layout.
+// grow keeps the targets that grow under load until they have chosen their layout, and then lets them rest.
 func (r *stageRun) grow(ctx context.Context) {
 	for _, t := range r.targets {
 		if !t.grows() || t.lost {
@@ -29,6 +30,9 @@ func (r *stageRun) grow(ctx context.Context) {
 		}
 		if err := r.growTarget(ctx, t); err != nil && ctx.Err() == nil {
 			r.lose(t, fmt.Errorf("grow under load: %w", err))
+		} else if r.options.rest > 0 {
+			r.say("%s: resting for %v", t.found.Name, r.options.rest)
+			clock.Pause(ctx, r.options.rest)
 		}
 	}
 }

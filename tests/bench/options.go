@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
 )
@@ -22,6 +23,7 @@ const (
 	secondsMax   = 600
 	nodesMax     = 9
 	rateMax      = 10_000_000
+	cloudRateMax = 20_000 // the part "cloud" keeps all planned arrivals in memory
 	sustainMax   = time.Hour
 	roundTripMax = 200 * time.Millisecond // a fifth of the election timeout
 )
@@ -38,6 +40,7 @@ type options struct {
 	scaleNodes    int
 	warmup        time.Duration // the longest warm-up of a system
 	grow          time.Duration
+	rest          time.Duration
 	roundTrips    []time.Duration
 	manyKeys      int
 	largeKeys     int
@@ -78,7 +81,9 @@ delay:       3 nodes with the delays of --round-trips between them
 scale:       the capacity of --scale-nodes nodes for SET, GET and locks, against as many nodes in clusters of three,
              with --clients routed or plain clients per node; one cluster starts from default settings
 sustained:   pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
-             while the cluster collects those versions; other parts run in between`
+             while the cluster collects those versions; other parts run in between
+cloud:       the latency of writes that arrive at random, on capped disks: the workloads disk-1 and disk-3 write large values
+             to 1 and 3 nodes, and zones also delays syncs and messages; needs Linux, root, loop devices and cgroups`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
@@ -86,24 +91,25 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	var raw rawOptions
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(out)
-	fs.StringVar(&raw.parts, "parts", strings.Join(allParts, ","), partsHelp)
+	fs.StringVar(&raw.parts, "parts", strings.Join(defaultParts, ","), partsHelp)
 	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader,zookeeper", "comma-separated systems of the part compare: "+
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 360 in the part cloud)")
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 3, by part)")
 	fs.DurationVar(&o.warmup, "warmup", 3*time.Minute, "longest time for which a system is kept under load until its rate is level; 0 measures cold systems")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
 	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
 	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
+	fs.DurationVar(&o.rest, "rest", 0, "time without load between the end of --grow and the measurement of the grown cluster")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
 	fs.IntVar(&o.manyKeys, "many-keys", 3_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
-	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop")
+	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the part cloud")
 	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0 and --no-collection")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
@@ -123,6 +129,8 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	switch {
 	case fs.NArg() > 0:
 		err = fmt.Errorf("unexpected argument %q", fs.Arg(0))
+	case slices.Contains(o.parts, report.Cloud) && o.rate > cloudRateMax:
+		err = fmt.Errorf("--rate must be at most %d in the part cloud, got %g", cloudRateMax, o.rate)
 	case err == nil && len(o.stages()) == 0:
 		err = errors.New("--parts, --systems, --nodes and --workloads leave nothing to measure; see --help")
 	}
@@ -148,6 +156,8 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--warmup must be 0 to %v, got %v", sustainMax, o.warmup)
 	case o.grow < 0 || o.grow > sustainMax:
 		return fmt.Errorf("--grow must be 0 to %v, got %v", sustainMax, o.grow)
+	case o.rest < 0 || o.rest > sustainMax:
+		return fmt.Errorf("--rest must be 0 to %v, got %v", sustainMax, o.rest)
 	case o.manyKeys <= workload.Keys || o.manyKeys > workload.KeysMax:
 		return fmt.Errorf("--many-keys must be %d to %d, got %d", workload.Keys+1, workload.KeysMax, o.manyKeys)
 	case o.largeKeys < 1 || o.largeKeys > workload.KeysMax:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -27,7 +28,10 @@ type group struct {
 	workloads []workload.Workload
 }
 
-var allParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
+// defaultParts are the parts that need no privileges.
+var defaultParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
+
+var allParts = append(slices.Clone(defaultParts), report.Cloud)
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
 // Redis, and a cluster with etcd.
@@ -45,7 +49,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
 	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
-		o.partitionsStages(), o.delayStages(), o.scaleStages())
+		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages())
 	for _, s := range all {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
@@ -144,6 +148,30 @@ func (o *options) delayStages() (stages []stage) {
 	return stages
 }
 
+// cloudStages measures writes that arrive at random, on capped disks. A row with large values has one long round, which
+// includes flushes and a compaction. Its systems run one after the other, because their disks take gigabytes of memory.
+func (o *options) cloudStages() (stages []stage) {
+	newGroup := func(id string, setup report.Setup, systems ...string) []group {
+		setup.Partitions = 1
+		setup.CappedDisks = true
+		setup.Rate = cmp.Or(o.rate, setup.Rate)
+		w := workload.Workload{ID: id, Kind: workload.Put, Clients: o.clients, Pipeline: 1}
+		return []group{{report.Cloud, setup, systems, o.matching([]workload.Workload{w})}}
+	}
+	systems := o.included(system.Kahuna, system.Baseline, system.Etcd, system.ZooKeeper)
+	for _, name := range systems {
+		setup := report.Setup{Nodes: 1, Keys: workload.Keys, Rate: 200, ValueBytes: 20_000}
+		stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(workload.IDDiskOne, setup, name)})
+	}
+	for _, name := range systems {
+		setup := report.Setup{Nodes: 3, Keys: workload.Keys, Rate: 150, ValueBytes: 8000}
+		stages = append(stages, stage{rounds: 1, measure: 6 * time.Minute, groups: newGroup(workload.IDDiskThree, setup, name)})
+	}
+	zones := report.Setup{Nodes: 3, Keys: 1000, Rate: 1000, ValueBytes: workload.ValueBytes,
+		RoundTrip: 700 * time.Microsecond, SyncDelay: 2 * time.Millisecond}
+	return append(stages, stage{rounds: 3, measure: 20 * time.Second, groups: newGroup(workload.IDZones, zones, systems...)})
+}
+
 // storesStages compares one node of Kahuna and of etcd with large values, and then with many keys. The memory budget
 // is fixed, so that the share of cached keys does not depend on the machine.
 func (o *options) storesStages() []stage {
@@ -194,7 +222,7 @@ func (o *options) included(names ...string) []string {
 
 // systemsOf returns the systems to compare at a cluster size. Redis replication is not comparable
 // with consensus, and the clients of a single node are always at the leader. etcd runs as one node
-// only if that is the only size. ZooKeeper runs only the recipes.
+// only if that is the only size. ZooKeeper lacks these workloads.
 func (o *options) systemsOf(nodes int) (names []string) {
 	for _, name := range o.systems {
 		if nodes == 1 && system.AtLeader(name) {

@@ -54,6 +54,11 @@ func TestStages(t *testing.T) {
 		"--baseline old --parts stores --many-keys 20000": {
 			"3x2s; 1 node, 1 partition, 10,000 keys of 4,000 bytes: [kahuna baseline etcd] set/50 scan/50",
 			"3x2s; 1 node, 1 partition, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50"},
+		"--baseline old --parts cloud --systems kahuna,zookeeper --workloads disk-1|zones --seconds 5": {
+			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [kahuna] disk-1/50",
+			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [baseline] disk-1/50",
+			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [zookeeper] disk-1/50",
+			"3x5s; 3 nodes, 1 partition, 1,000 keys of 128 bytes, 0.7 ms round trip, 2 ms per sync: [kahuna baseline zookeeper] zones/50"},
 		"--baseline old --parts pessimistic": {
 			"3x1s; 1 node, 1 partition, 10,000 keys: [kahuna baseline] begin-alone/1 begin-writer/2 begin-hot/16 begin-ascending/16 begin-random/16"},
 		"--baseline old --parts sustained --rounds 2 --seconds 1 --sustain 20s --large-keys 5": {
@@ -69,7 +74,7 @@ func TestStages(t *testing.T) {
 		}
 	}
 	if got := describeStages(t, "--baseline old"); len(got) != 18 {
-		t.Errorf("all parts have %d stages, want 18: %q", len(got), got)
+		t.Errorf("the default parts have %d stages, want 18: %q", len(got), got)
 	}
 }
 

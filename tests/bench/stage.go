@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -49,6 +50,13 @@ type target struct {
 
 // runStage returns a report for each group of the stage, or none if it was interrupted. It stops the stage's servers.
 func (b *bench) runStage(ctx context.Context, s stage) []*report.Report {
+	if g := s.groups[0]; g.setup.SyncDelay > 0 {
+		// The injector of each node blocks in a system call, where it keeps one of the runtime's processors for up to
+		// 10 ms. Without spare processors, the clients and proxies would wait that long.
+		procs := runtime.GOMAXPROCS(0)
+		runtime.GOMAXPROCS(procs + g.setup.Nodes)
+		defer runtime.GOMAXPROCS(procs)
+	}
 	r := b.newStageRun(s)
 	defer r.stop()
 	reports := r.setUp(ctx)
@@ -115,7 +123,11 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)
 		return err
 	}
-	t.driver, err = workload.NewDriver(t.found.Name, workload.Cluster{
+	newDriver := workload.NewDriver
+	if t.group.part == report.Cloud {
+		newDriver = workload.NewPutDriver
+	}
+	t.driver, err = newDriver(t.found.Name, workload.Cluster{
 		Addrs:      t.inst.Addrs,
 		Clusters:   t.group.setup.Clusters,
 		Keys:       t.group.setup.Keys,
@@ -146,6 +158,8 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	s.Clusters, s.OneCore = key.setup.Clusters, key.oneCore
 	s.NoSplits, s.RoundTrip = !key.setup.Splits, key.setup.RoundTrip
 	s.MemoryBytes = key.setup.MemoryBytes
+	s.SyncDelay = key.setup.SyncDelay
+	s.CappedDisks = key.setup.CappedDisks
 	parent, err := os.MkdirTemp(r.dir, "cluster")
 	if err != nil {
 		return nil, err

@@ -64,20 +64,21 @@ func geometricMean(values []float64) float64 {
 }
 
 // warmUp warms up each cluster once, with the jobs of all targets that share it. A cluster that has grown under load
-// is already warm.
+// is already warm, unless it has rested since.
 func (r *stageRun) warmUp(ctx context.Context, jobs []job) {
 	if r.options.warmup == 0 {
 		return
 	}
 	pending := map[*system.Instance][]job{}
 	for _, j := range jobs {
-		if !j.target.lost && !j.target.grows() {
+		warm := j.target.grows() && r.options.rest == 0
+		if !j.target.lost && !warm {
 			pending[j.target.inst] = append(pending[j.target.inst], j)
 		}
 	}
 	for _, t := range r.targets {
 		own := pending[t.inst]
-		if len(own) == 0 {
+		if len(own) == 0 || ctx.Err() != nil {
 			continue
 		}
 		delete(pending, t.inst)
@@ -109,7 +110,7 @@ func (r *stageRun) warmCluster(ctx context.Context, rule warmupRule, jobs []job)
 
 // speed runs the job for a time. It returns the rate or, for a paced workload, the inverse of the median latency.
 func (j job) speed(ctx context.Context, d time.Duration) (float64, error) {
-	workers, err := workload.Workers(ctx, j.target.driver, j.cell.Workload)
+	workers, err := workload.Workers(ctx, j.target.driver, j.cell.Workload.ForWarmup())
 	if err != nil {
 		return 0, err
 	}

@@ -9,12 +9,17 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"kahuna/internal/base/clock"
 )
 
 const (
 	readBytes = 64 << 10
 	// chunksMax bounds the reads in flight per direction. Beyond it the sender blocks.
 	chunksMax = 1024
+
+	dialTimeout = 3 * time.Second
+	dialPause   = 20 * time.Millisecond
 )
 
 // Proxy forwards connections to one address.
@@ -66,7 +71,7 @@ func (p *Proxy) Close() error {
 // serve forwards both directions. When one ends, it closes both connections.
 func (p *Proxy) serve(ctx context.Context, client net.Conn) {
 	defer client.Close()
-	server, err := new(net.Dialer).DialContext(ctx, "tcp", p.target)
+	server, err := p.dial(ctx)
 	if err != nil {
 		return // The client sees a closed connection and dials again.
 	}
@@ -79,6 +84,19 @@ func (p *Proxy) serve(ctx context.Context, client net.Conn) {
 		p.running.Go(func() { forward(ends[1], chunks); cancel() })
 	}
 	<-ctx.Done()
+}
+
+// dial connects to the target, and waits for one that does not listen yet. The client cannot retry by itself, because
+// the proxy has accepted its connection. A ZooKeeper follower, for example, would give up a leader that is just starting.
+func (p *Proxy) dial(ctx context.Context) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	for {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", p.target)
+		if err == nil || !clock.Pause(ctx, dialPause) {
+			return conn, err
+		}
+	}
 }
 
 // receive reads without waiting for earlier chunks, so that their delays overlap.

@@ -1,5 +1,5 @@
 // Package load drives workers in a closed loop, each with one request or pipeline in flight. With a
-// rate it is an open loop: requests are due at fixed times and their latency counts from then,
+// rate it is an open loop: requests are due at fixed or random times and their latency counts from then,
 // which avoids coordinated omission.
 package load
 
@@ -140,8 +140,12 @@ func Run(ctx context.Context, plan Plan, workers []Worker, window Window) Result
 	s.phase.Store(stopping)
 	elapsed := time.Since(s.began)
 	window.End()
+	return finish(ctx, plan, &running, workers, parts, elapsed)
+}
 
-	late, stuck := join(&running, workers, plan.Grace)
+// finish waits for the workers, closes them and sums what they have counted.
+func finish(ctx context.Context, plan Plan, running *sync.WaitGroup, workers []Worker, parts []part, elapsed time.Duration) Result {
+	late, stuck := join(running, workers, plan.Grace)
 	counted := parts
 	if stuck { // reading the counters of running workers would race
 		counted = nil

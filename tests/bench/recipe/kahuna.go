@@ -48,7 +48,7 @@ func Kahuna(addrs []string) Connect {
 func (s *kahuna) do(args ...string) (*wire.Reply, error) {
 	r, err := s.conn.Do(args...)
 	if err == nil && (r.Err() != "" || r.Nil() || r.Kind == ':' && r.Int == 0) {
-		err = fmt.Errorf("%q returned %s", args, r)
+		err = fmt.Errorf("%.64q returned %s", args, r)
 	}
 	return r, err
 }

@@ -19,6 +19,7 @@ const (
 	Stores      = "stores"
 	Pessimistic = "pessimistic"
 	Sustained   = "sustained"
+	Cloud       = "cloud"
 )
 
 // Setup describes the clusters of a report.
@@ -32,6 +33,9 @@ type Setup struct {
 	MemoryBytes int           `json:"memory_bytes,omitempty"`  // Kahuna's budget; 0: its default
 	RoundTrip   time.Duration `json:"round_trip_ns,omitempty"` // added between the nodes
 	Splits      bool          `json:"splits"`                  // Kahuna may split and merge partitions
+	SyncDelay   time.Duration `json:"sync_delay_ns,omitempty"` // added to each sync
+	CappedDisks bool          `json:"capped_disks,omitempty"`  // each node has a disk of package disk
+	Rate        float64       `json:"rate,omitempty"`          // random arrivals per second in the part Cloud
 }
 
 // String describes the setup, for example "3 nodes, 1 partition, 10,000 keys".
@@ -43,9 +47,16 @@ func (s Setup) String() string {
 	if s.Splits {
 		text += " at the start"
 	}
-	text += ", " + s.store()
+	return text + ", " + s.store() + s.delays()
+}
+
+// delays describes the added delays, each after a comma.
+func (s Setup) delays() (text string) {
 	if s.RoundTrip > 0 {
 		text += ", " + s.roundTrip() + " round trip"
+	}
+	if s.SyncDelay > 0 {
+		text += fmt.Sprintf(", %g ms per sync", float64(s.SyncDelay)/float64(time.Millisecond))
 	}
 	return text
 }

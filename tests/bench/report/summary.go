@@ -114,6 +114,9 @@ func (r *Run) writeSummary(b *strings.Builder) {
 			s.write(b, reports)
 		}
 	}
+	if reports := r.Part(Cloud); len(reports) > 0 {
+		writeCloud(b, reports)
+	}
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}

@@ -2,6 +2,7 @@ package system
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/tests/bench/delay"
+	"kahuna/tests/bench/disk"
 	"kahuna/tests/framework"
 )
 
@@ -31,6 +33,7 @@ type Instance struct {
 	dir        string // data and log of this instance; Stop removes it
 	processes  []*framework.Process
 	proxies    []*delay.Proxy
+	disks      []*disk.Disk
 }
 
 // Start starts the system in a directory under parent and waits until it serves. On an error it
@@ -63,27 +66,12 @@ func Start(ctx context.Context, s System, parent string) (*Instance, error) {
 // startNodes starts the nodes and waits until each answers.
 func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 	for n := range nodes {
-		if s := i.System; s.RoundTrip > 0 {
-			proxy, err := delay.Listen(s.peerAddr(nodes[n]), nodes[n][s.peer], s.RoundTrip)
-			if err != nil {
-				return fmt.Errorf("start the delaying proxy of node %d: %w", n, err)
-			}
-			i.proxies = append(i.proxies, proxy)
+		if err := i.startProxies(nodes[n]); err != nil {
+			return fmt.Errorf("start the delaying proxy of node %d: %w", n, err)
 		}
-		data := filepath.Join(i.dir, fmt.Sprint("data", n))
-		if err := os.MkdirAll(data, 0o700); err != nil {
+		if err := i.startNode(nodes, n); err != nil {
 			return err
 		}
-		if configure := i.System.configure; configure != nil {
-			if err := configure(data, nodes, n); err != nil {
-				return err
-			}
-		}
-		p, err := framework.StartProcess(i.System.command(data, nodes, n), i.logPath(n))
-		if err != nil {
-			return err
-		}
-		i.processes = append(i.processes, p)
 		if i.System.kahuna {
 			if err := i.awaitNode(ctx, n); err != nil {
 				return err
@@ -94,6 +82,62 @@ func (i *Instance) startNodes(ctx context.Context, nodes [][]string) error {
 		if err := i.awaitNode(ctx, n); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// startProxies starts the proxies through which other nodes reach the node that listens on addrs.
+func (i *Instance) startProxies(addrs []string) error {
+	s := i.System
+	if s.RoundTrip == 0 {
+		return nil
+	}
+	targets := []string{addrs[s.peer]}
+	if s.election > 0 {
+		targets = append(targets, addrs[s.election])
+	}
+	for _, target := range targets {
+		proxy, err := delay.Listen(proxyAddr(target), target, s.RoundTrip)
+		if err != nil {
+			return err
+		}
+		i.proxies = append(i.proxies, proxy)
+	}
+	return nil
+}
+
+// startNode creates the data directory of node n and starts its process.
+func (i *Instance) startNode(nodes [][]string, n int) error {
+	s := i.System
+	data := filepath.Join(i.dir, fmt.Sprint("data", n))
+	if err := os.MkdirAll(data, 0o700); err != nil {
+		return err
+	}
+	if s.CappedDisks {
+		d, err := disk.Mount(data)
+		if err != nil {
+			return fmt.Errorf("create the capped disk of node %d: %w", n, err)
+		}
+		i.disks = append(i.disks, d)
+	}
+	if s.configure != nil {
+		if err := s.configure(s, data, nodes, n); err != nil {
+			return err
+		}
+	}
+	cmd := s.command(data, nodes, n)
+	if s.SyncDelay > 0 {
+		if err := delaySyncs(cmd, s.SyncDelay); err != nil {
+			return err
+		}
+	}
+	p, err := framework.StartProcess(cmd, i.logPath(n))
+	if err != nil {
+		return err
+	}
+	i.processes = append(i.processes, p)
+	if s.CappedDisks {
+		return i.disks[n].Attach(p.PID())
 	}
 	return nil
 }
@@ -147,7 +191,7 @@ func (i *Instance) Exited() error {
 	return nil
 }
 
-// Stop kills the servers and removes their directory. A graceful shutdown would spend seconds on
+// Stop kills the servers and removes their disks and directory. A graceful shutdown would spend seconds on
 // leadership transfers and on data that is discarded.
 func (i *Instance) Stop() error {
 	var all sync.WaitGroup
@@ -159,7 +203,12 @@ func (i *Instance) Stop() error {
 	for _, p := range i.proxies {
 		_ = p.Close() // its connections have ended with the nodes
 	}
-	return os.RemoveAll(i.dir)
+	var err error
+	for _, d := range i.disks {
+		err = errors.Join(err, d.Remove())
+	}
+	i.disks = nil
+	return errors.Join(err, os.RemoveAll(i.dir))
 }
 
 // tail is the end of a log, for an error message.

@@ -8,7 +8,7 @@ const (
 	Kahuna = "kahuna"
 	Redis  = "redis"
 	Etcd   = "etcd"
-	// ZooKeeper runs only the recipes.
+	// ZooKeeper runs only the recipes and the part "cloud".
 	ZooKeeper = "zookeeper"
 	// Baseline is the Kahuna binary given by --baseline.
 	Baseline = "baseline"

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/tests/bench/delay"
 	"kahuna/tests/framework"
+	"kahuna/tests/framework/inject"
 )
 
 // System describes how to run a server, with one process per node.
@@ -30,15 +32,20 @@ type System struct {
 	NoSplits bool
 	// RoundTrip is added to the round-trip time between nodes. Clients are not delayed.
 	RoundTrip time.Duration
+	// SyncDelay is added to each fsync, fdatasync and msync. The delays of concurrent syncs overlap.
+	SyncDelay time.Duration
+	// CappedDisks gives each node a disk of package disk.
+	CappedDisks bool
 
-	kahuna  bool // nodes join one at a time, and the cluster has a Layout
-	ports   int  // how many a node listens on; the first is for clients
-	peer    int  // index of the port for other nodes
-	metrics int  // index of the port that serves /metrics over HTTP, or -1
-	version []string
-	args    func(s System, dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
+	kahuna   bool // nodes join one at a time, and the cluster has a Layout
+	ports    int  // how many a node listens on; the first is for clients
+	peer     int  // index of the port for other nodes
+	election int  // index of a second port for other nodes, or 0
+	metrics  int  // index of the port that serves /metrics over HTTP, or -1
+	version  []string
+	args     func(s System, dir string, nodes [][]string, n int) []string // of node n; nodes are the addresses of each
 	// configure, if not nil, writes the files that node n needs into its directory.
-	configure func(dir string, nodes [][]string, n int) error
+	configure func(s System, dir string, nodes [][]string, n int) error
 	probe     func(ctx context.Context, addr string) error
 }
 
@@ -51,7 +58,12 @@ func (s System) peerAddr(addrs []string) string {
 	if s.RoundTrip == 0 {
 		return addrs[s.peer]
 	}
-	_, port, _ := strings.Cut(addrs[s.peer], ":")
+	return proxyAddr(addrs[s.peer])
+}
+
+// proxyAddr returns the address of the proxy for addr.
+func proxyAddr(addr string) string {
+	_, port, _ := strings.Cut(addr, ":")
 	return proxyHost + ":" + port
 }
 
@@ -64,6 +76,22 @@ func (s System) command(dir string, nodes [][]string, n int) *exec.Cmd {
 	cmd := exec.Command("nice", append([]string{"-n", "5", s.Program}, args...)...)
 	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
 	return cmd
+}
+
+// delaySyncs changes cmd so that each of its syncs waits for d first.
+func delaySyncs(cmd *exec.Cmd, d time.Duration) error {
+	// The injector waits in steps of several milliseconds. It calls this function on a goroutine of each sync, so
+	// the function waits itself and leaves the injector no delay.
+	wrapper, err := inject.DelaySyncs(cmd.Path, func() time.Duration {
+		delay.Sleep(d)
+		return 0
+	})
+	if err != nil {
+		return fmt.Errorf("delay the syncs of %s: %w", cmd.Path, err)
+	}
+	cmd.Path = wrapper.Binary
+	cmd.Env = append(cmd.Environ(), wrapper.Env...)
+	return nil
 }
 
 // NewKahuna is the server of this repository.

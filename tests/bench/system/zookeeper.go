@@ -17,20 +17,24 @@ const ZooKeeperJar = "/usr/share/java/zookeeper.jar"
 // NewZooKeeper is a ZooKeeper in the given JVM. It syncs its log before each reply by default.
 func NewZooKeeper(java string) System {
 	const main = "org.apache.zookeeper."
-	return System{Name: ZooKeeper, Program: java, ports: 3, peer: 1, metrics: -1, probe: probeZooKeeper, configure: configureZooKeeper,
+	return System{Name: ZooKeeper, Program: java, ports: 3, peer: 1, election: 2, metrics: -1, probe: probeZooKeeper, configure: configureZooKeeper,
 		version: []string{"-cp", ZooKeeperJar, main + "version.VersionInfoMain"},
 		args: func(_ System, dir string, _ [][]string, _ int) []string {
 			return []string{"-Xmx1g", "-cp", ZooKeeperJar, main + "server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")}
 		}}
 }
 
-func configureZooKeeper(dir string, nodes [][]string, n int) error {
+func configureZooKeeper(s System, dir string, nodes [][]string, n int) error {
 	host, port, _ := strings.Cut(nodes[n][0], ":")
 	lines := []string{"dataDir=" + dir, "clientPortAddress=" + host, "clientPort=" + port, "tickTime=2000", "initLimit=10", "syncLimit=5",
 		"maxClientCnxns=0", "admin.enableServer=false"}
 	for i, addrs := range nodes {
 		_, election, _ := strings.Cut(addrs[2], ":")
-		lines = append(lines, fmt.Sprintf("server.%d=%s:%s", i+1, addrs[1], election))
+		peer := s.peerAddr(addrs)
+		if i == n {
+			peer = addrs[s.peer] // A node listens on the address of its own entry.
+		}
+		lines = append(lines, fmt.Sprintf("server.%d=%s:%s", i+1, peer, election))
 	}
 	if err := os.WriteFile(filepath.Join(dir, "myid"), fmt.Append(nil, n+1), 0o600); err != nil {
 		return err

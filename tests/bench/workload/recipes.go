@@ -35,13 +35,19 @@ type recipeDriver struct{ connect recipe.Connect }
 
 // NewRecipeDriver returns the driver of the recipes for the named system.
 func NewRecipeDriver(name string, addrs []string) (Driver, error) {
+	connect, err := connector(name, addrs)
+	return recipeDriver{connect}, err
+}
+
+// connector returns the function that opens sessions of the named system.
+func connector(name string, addrs []string) (recipe.Connect, error) {
 	switch name {
 	case system.Kahuna, system.Baseline:
-		return recipeDriver{connect: recipe.Kahuna(addrs)}, nil
+		return recipe.Kahuna(addrs), nil
 	case system.Etcd:
-		return recipeDriver{connect: recipe.Etcd(addrs)}, nil
+		return recipe.Etcd(addrs), nil
 	case system.ZooKeeper:
-		return recipeDriver{connect: recipe.ZooKeeper(addrs)}, nil
+		return recipe.ZooKeeper(addrs), nil
 	}
 	return nil, fmt.Errorf("no recipes for %q", name)
 }

@@ -32,6 +32,8 @@ const (
 	SortedSet                 // give a member of a large shared sorted set a new score
 	Pessimistic               // a transaction of the contention with the workload's ID
 	Recipe                    // the recipe with the workload's ID
+	Put                       // write one of Keys keys through a recipe.Session
+	smallPut                  // Put of a small value to a key of the worker
 )
 
 // Keys and ValueBytes describe the default store. ScanKeys is how many keys one Scan reads.
@@ -77,7 +79,7 @@ const (
 	IDSortedSet    = "zadd"
 )
 
-// All returns all workloads but the recipes and the pessimistic ones. clients is the number of connections
+// All returns all workloads but those of the kinds Recipe, Pessimistic and Put. clients is the number of connections
 // unless a workload fixes it.
 func All(clients int) []Workload {
 	return []Workload{
@@ -108,11 +110,11 @@ func IDs() (ids []string) {
 	for _, w := range slices.Concat(All(1), Recipes(1), Contentions()) {
 		ids = append(ids, w.ID)
 	}
-	return ids
+	return append(ids, IDDiskOne, IDDiskThree, IDZones)
 }
 
 var titles = map[Kind]string{
-	Set: "SET", Get: "GET", Lock: "LOCK+UNLOCK pair", Sequence: "next of a shared sequence",
+	Set: "SET", Put: "write", Get: "GET", Lock: "LOCK+UNLOCK pair", Sequence: "next of a shared sequence",
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
 	Scan: "scan of 100 keys", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
 	Queue: "RPUSH+LPOP pair", Stream: "XADD+XREADGROUP+XACK", SortedSet: "ZADD",
