@@ -13,8 +13,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // application is a running program of TestFailover, which describes the protocol.
@@ -57,6 +55,9 @@ func (a *application) read(output io.Reader, clients *progress) {
 			close(a.ready)
 		} else if _, err := fmt.Sscanf(lines.Text(), "ok %s %d", &client, &began); err == nil {
 			clients.record(client, time.UnixMilli(began))
+		} else if report, ok := strings.CutPrefix(lines.Text(), "error "); ok {
+			client, text, _ := strings.Cut(report, " ")
+			clients.recordError(client, text)
 		}
 	}
 }
@@ -79,41 +80,19 @@ func finishAll(all []*application) {
 	}
 }
 
-// startGoRedis checks until the end of the test that go-redis loses and repeats no increment.
-func startGoRedis(t *testing.T, sentinels []string, clients *progress) {
-	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "kahuna", SentinelAddrs: sentinels, MaxRetries: -1})
-	var running sync.WaitGroup
-	t.Cleanup(running.Wait)
-	running.Go(func() {
-		defer client.Close()
-		var last int64
-		for attempt := int64(1); t.Context().Err() == nil; attempt++ {
-			time.Sleep(100 * time.Millisecond)
-			began := time.Now()
-			value, err := client.Incr(t.Context(), "go-redis").Result()
-			if err != nil {
-				continue
-			}
-			if value <= last || value > attempt {
-				t.Errorf("go-redis: attempt %d returned %d after %d", attempt, value, last)
-			}
-			last = value
-			clients.record("go-redis", began)
-		}
-	})
-}
-
-// progress records which clients work.
+// progress records which clients work, and their errors.
 type progress struct {
 	mu    sync.Mutex
 	since time.Time
 	// took holds each client's time from since to the end of the first write that began later, or 0.
 	took map[string]time.Duration
+	// errors holds each client's errors since the last call of takeErrors.
+	errors map[string][]string
 }
 
 // newProgress expects the given clients, and all others that ever complete a write.
 func newProgress(clients ...string) *progress {
-	p := &progress{since: time.Now(), took: map[string]time.Duration{}}
+	p := &progress{since: time.Now(), took: map[string]time.Duration{}, errors: map[string][]string{}}
 	for _, client := range clients {
 		p.took[client] = 0
 	}
@@ -126,6 +105,28 @@ func (p *progress) record(client string, began time.Time) {
 	if p.took[client] == 0 && began.After(p.since) {
 		p.took[client] = time.Since(p.since)
 	}
+}
+
+func (p *progress) recordError(client, text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.errors[client] = append(p.errors[client], text)
+}
+
+// takeErrors returns a table with each client's number of errors and its last error, and starts a new count.
+func (p *progress) takeErrors() (table string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, client := range slices.Sorted(maps.Keys(p.took)) {
+		texts := p.errors[client]
+		table += fmt.Sprintf("%5d  %s", len(texts), client)
+		if len(texts) > 0 {
+			table += fmt.Sprintf(": %.200s", texts[len(texts)-1])
+		}
+		table += "\n"
+	}
+	clear(p.errors)
+	return table
 }
 
 func (p *progress) reset() {
@@ -159,9 +160,20 @@ func (p *progress) await(t *testing.T, when string) string {
 		if len(stuck) == 0 {
 			return times
 		}
-		if t.Failed() || time.Since(began) > waitMax {
-			t.Fatalf("%v do not work %s; the others took:\n%s", stuck, when, times)
+		if t.Failed() || time.Since(began) > recoveryMax {
+			t.Fatalf("%v do not work %s; the others took:\n%serrors:\n%s", stuck, when, times, p.takeErrors())
 		}
+	}
+}
+
+func TestProgressCountsErrors(t *testing.T) {
+	p := newProgress("failing", "working")
+	p.recordError("working", "an earlier error")
+	p.takeErrors()
+	new(application).read(strings.NewReader("error failing timed out\nerror failing connection refused\n"), p)
+	want := "    2  failing: connection refused\n    0  working\n"
+	if got := p.takeErrors(); got != want {
+		t.Errorf("the table is %q, want %q", got, want)
 	}
 }
 

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -29,8 +29,7 @@ func buildJava(t *testing.T) []string {
 	classPath := dir + string(os.PathListSeparator) + string(libraries)
 
 	sources, _ := filepath.Glob(project + "/src/main/java/*.java") // The pattern is valid.
-	// The timeout must exceed request-timeout-ms, and the job must become due.
-	adapt := strings.NewReplacer("Duration.ofSeconds(6)", fmt.Sprintf("Duration.ofMillis(%d)", requestTimeout.Milliseconds()+1000), "0 0 3 * * *", "* * * * * *")
+	adapt := strings.NewReplacer("0 0 3 * * *", "* * * * * *") // The job must become due.
 	for _, section := range []string{"Settings", "A lock with a fencing token", "A scheduled job that runs once", "A sequence"} {
 		code := docrun.Blocks(t, "../../docs/guide/java.md", section, 1)[0]
 		file := filepath.Join(dir, regexp.MustCompile(`(?m)^class (\w+)`).FindStringSubmatch(code)[1]+".java")
@@ -54,6 +53,13 @@ func buildRust(t *testing.T) []string {
 	return []string{filepath.Join(target, "debug", "kahuna-compat")}
 }
 
+// buildGo builds the program for go-redis and rueidis, which lies in another module.
+func buildGo(t *testing.T) []string {
+	path := filepath.Join(t.TempDir(), "counter")
+	must(t, framework.GoBuild(t.Context(), "clients/counter", path, "-ldflags=-s", "-buildvcs=false"))
+	return []string{path}
+}
+
 func compile(t *testing.T, cmd *exec.Cmd) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd.Args[0], err, out)
@@ -66,4 +72,10 @@ func python(t *testing.T, args ...string) []string {
 	find := "import importlib.util, sys; sys.exit(not importlib.util.find_spec('celery'))"
 	need(t, "the packages of testdata/clients/requirements.txt in TEST_PYTHON_LIBRARIES", exec.Command(command[0], append(command[1:], "-c", find)...))
 	return append(command, args...)
+}
+
+// ruby returns a command that runs a script with the gem redis-client.
+func ruby(t *testing.T, script string) []string {
+	need(t, "the gem redis-client, installed or in RUBYLIB", exec.Command("ruby", "-e", `require "redis-client"`))
+	return []string{"ruby", script}
 }

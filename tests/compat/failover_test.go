@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,26 +15,28 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-var requestTimeout = flag.Duration("request-timeout", 15*time.Second, "the request timeout of TestFailover's nodes; use the server's default of 5s to measure")
-
 const (
 	clientsGuide = "../../docs/guide/clients.md"
 	// waitMax is long enough that a busy machine does not fail a test.
 	waitMax = 3 * time.Minute
+	// recoveryMax is the time after which a client counts as stuck. It allows for several timeouts in a row.
+	recoveryMax = 90 * time.Second
 )
 
-// TestFailover runs libraries in Sentinel mode on three nodes, and the Java libraries also in cluster mode. It kills
-// the master of a default cluster, and then cuts off the next master of a cluster with four partitions. Each master
-// leads all partitions. redis-rs and RQ use a proxy, and run only through the kill. With -v, the test logs the
-// recovery times.
+// TestFailover runs libraries in Sentinel mode on three nodes with default settings, and the Java libraries also in
+// cluster mode. It kills the master, restarts every node in turn, splits the keys into four partitions, and cuts off
+// the master. A master that fails leads all partitions. redis-rs and RQ use a proxy, and run only through the kill.
+// With -v, the test logs the recovery times and the errors in the rolling restart. Both depend on the machine's load,
+// so the test requires only that every client recovers.
 //
 // A program's arguments are a proxy that prefers the first master, another node's main port, the list of
 // cluster ports, the list of their proxies, and the list of Sentinel ports. It prints "ok NAME TIME" whenever the client
-// NAME has completed a write that began at TIME, in Unix milliseconds, and "kill" when it is ready for the faults. At
-// the end of its input, it runs its last checks. It exits with an error if a check fails.
+// NAME has completed a write that began at TIME, in Unix milliseconds, "error NAME TEXT" whenever a call has failed,
+// and "kill" when it is ready for the faults. At the end of its input, it runs its last checks. It exits with an error
+// if a check fails.
 func TestFailover(t *testing.T) {
 	longtest.SkipUnlessFull(t)
-	java, rust := buildJava(t), buildRust(t)
+	java, rust, goCounter := buildJava(t), buildRust(t), buildGo(t)
 	c := startSentinels(t)
 	first := c.master()
 	args := c.programArgs(first)
@@ -44,7 +45,7 @@ func TestFailover(t *testing.T) {
 		program(t, nil, command[0], command[1:]...)
 	}
 
-	clients := newProgress("redis-py", "go-redis", "ioredis", "jedis", "lettuce", "redisson", "celery", "bullmq")
+	clients := newProgress("redis-py", "go-redis", "rueidis", "redis-client", "ioredis", "jedis", "lettuce", "redisson", "celery", "bullmq")
 	start := func(name string, command []string) *application {
 		return startApplication(t, name, append(command, args...), clients)
 	}
@@ -56,8 +57,9 @@ func TestFailover(t *testing.T) {
 		start("Celery", python(t, "testdata/clients/celery_jobs.py")),
 		start("redis-py", python(t, "testdata/clients/counter.py", c.guideCode("Sentinel"))),
 		start("BullMQ", []string{"env", "NODE_PATH=" + nodeLibraries(t), "node", "testdata/clients/bullmq.js"}),
+		start("Go", goCounter),
+		start("Ruby", ruby(t, "testdata/clients/counter.rb")),
 	}
-	startGoRedis(t, c.addrs(framework.SentinelPort, first), clients)
 	for _, a := range slices.Concat(proxied, direct) {
 		a.awaitReady()
 	}
@@ -66,6 +68,7 @@ func TestFailover(t *testing.T) {
 	finishAll(proxied)
 	must(t, c.Start(killed))
 	must(t, c.Await(waitMax, c.Placed))
+	c.restartAll(clients)
 	for _, slot := range []int{12288, 8192, 4096} {
 		c.partitions = append(c.partitions, c.operate(killed, "PARTITION SPLIT 1 AT ", slot))
 	}
@@ -88,8 +91,7 @@ type sentinels struct {
 }
 
 func startSentinels(t *testing.T) *sentinels {
-	args := []string{"--request-timeout-ms", fmt.Sprint(requestTimeout.Milliseconds())}
-	c, err := framework.NewCluster(framework.ClusterConfig{Nodes: 3, Program: kahunaPath, Args: args, Sentinel: true})
+	c, err := framework.NewCluster(framework.ClusterConfig{Nodes: 3, Program: kahunaPath, Sentinel: true})
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -168,6 +170,24 @@ func (c *sentinels) failMaster(fault string, clients *progress, inject func(mast
 	inject(master)
 	c.t.Logf("recovery after the %s:\n%s", fault, clients.await(c.t, "after the "+fault))
 	return master
+}
+
+// restartAll stops each node in turn with SIGTERM, and starts it again once all clients work without it.
+func (c *sentinels) restartAll(clients *progress) {
+	clients.await(c.t, "before the rolling restart")
+	clients.takeErrors()
+	masterStops := 0
+	for _, node := range c.Members() {
+		if node == c.master() {
+			masterStops++
+		}
+		must(c.t, c.Stop(node))
+		clients.await(c.t, "after the stop of "+framework.Name(node))
+		must(c.t, c.Start(node))
+		must(c.t, c.Await(waitMax, c.Placed))
+	}
+	clients.await(c.t, "after the rolling restart")
+	c.t.Logf("errors in the rolling restart (stops of a master: %d):\n%s", masterStops, clients.takeErrors())
 }
 
 // isolate cuts a node off from the other nodes, but not from the clients.

@@ -30,6 +30,7 @@ async function add(queue, n) {
       return await queue.add(kindOf(n), { n, began: Date.now() }, options);
     } catch (err) {
       if (!temporary(err)) throw err;
+      console.log(`error bullmq ${err.message}`);
       await sleep(50);
     }
   }
@@ -87,6 +88,7 @@ async function count() {
       console.log(`ok ioredis ${began}`);
     } catch (err) {
       if (!temporary(err)) throw err;
+      console.log(`error ioredis ${err.message}`);
     }
     await sleep(100);
   }

@@ -1,6 +1,5 @@
 """Checks that Celery completes immediate, delayed, retried and grouped tasks before and after a failover."""
 
-import contextlib
 import sys
 import time
 
@@ -48,9 +47,12 @@ class Heartbeats:
 
     def send(self) -> None:
         if not self.worker.is_alive():
+            print("error celery the worker has exited", flush=True)
             self.worker = consume("heartbeats")
-        with contextlib.suppress(OperationalError):
+        try:
             heartbeat.apply_async([int(time.time() * 1000)], queue="heartbeats")
+        except OperationalError as error:
+            print("error celery", repr(error), flush=True)
         print("ok celery", last_sent.value, flush=True)
 
 

@@ -21,11 +21,13 @@ import redis.clients.jedis.UnifiedJedis;
 /** Creates clients with the settings of docs/guide/java.md, whose class Kahuna has those for Sentinel mode. */
 final class Clients {
     static final int TIMEOUT_MILLI = (int) Kahuna.TIMEOUT.toMillis();
+    /** Bounds connecting and subscribing, which are slow while a busy machine loads Redisson's classes. */
+    static final int SETUP_MILLI = 16_000;
 
     static Config redissonConfig(Set<String> sentinels) {
         Config config = Kahuna.redisson(sentinels).setLockWatchdogTimeout(Load.TTL.toMillis());
         config.useSentinelServers().setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
-                .setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI);
+                .setConnectTimeout(SETUP_MILLI).setSubscriptionTimeout(SETUP_MILLI);
         return config.setNettyThreads(2);
     }
 
@@ -37,7 +39,7 @@ final class Clients {
         Config config = new Config().setLockWatchdogTimeout(Load.TTL.toMillis()).setNettyThreads(2);
         config.useClusterServers().addNodeAddress(nodes.stream().map(node -> "redis://" + node).toArray(String[]::new))
                 .setScanInterval(500).setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
-                .setTimeout(TIMEOUT_MILLI).setConnectTimeout(TIMEOUT_MILLI).setSubscriptionTimeout(TIMEOUT_MILLI).setRetryAttempts(0);
+                .setTimeout(TIMEOUT_MILLI).setConnectTimeout(SETUP_MILLI).setSubscriptionTimeout(SETUP_MILLI).setRetryAttempts(0);
         return Redisson.create(config);
     }
 

@@ -23,7 +23,6 @@ final class Load {
     private final class Worker extends Thread {
         final Callable<Boolean> step;
         final AtomicInteger successes = new AtomicInteger();
-        volatile int errors;
         volatile Exception lastError;
 
         Worker(String name, Callable<Boolean> step) {
@@ -45,7 +44,7 @@ final class Load {
                 } catch (Exception e) {
                     requireTemporary(e);
                     lastError = e;
-                    errors++;
+                    System.out.println("error " + getName() + " " + e);
                 }
             }
         }
@@ -73,11 +72,6 @@ final class Load {
         awaitProgress();
         for (Check check : finalChecks) {
             check.run();
-        }
-        for (Worker worker : workers) {
-            if (worker.lastError != null) {
-                System.err.printf("%s: %d errors, the last: %.150s%n", worker.getName(), worker.errors, worker.lastError);
-            }
         }
     }
 

@@ -51,7 +51,7 @@ final class LostReplies {
     /** Creates a client with a short timeout, because Redisson notices a lost reply only then. */
     private static RedissonClient redisson(HostAndPort at, int retries) {
         Config config = new Config().setNettyThreads(2);
-        config.useSingleServer().setAddress("redis://" + at).setConnectionMinimumIdleSize(2).setConnectTimeout(Clients.TIMEOUT_MILLI)
+        config.useSingleServer().setAddress("redis://" + at).setConnectionMinimumIdleSize(2).setConnectTimeout(Clients.SETUP_MILLI)
                 .setTimeout(1000).setRetryAttempts(retries);
         return Redisson.create(config);
     }
