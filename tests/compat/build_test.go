@@ -29,7 +29,7 @@ func buildJava(t *testing.T) []string {
 	classPath := dir + string(os.PathListSeparator) + string(libraries)
 
 	sources, _ := filepath.Glob(project + "/src/main/java/*.java") // The pattern is valid.
-	adapt := strings.NewReplacer("0 0 3 * * *", "* * * * * *") // The job must become due.
+	adapt := strings.NewReplacer("0 0 3 * * *", "* * * * * *")     // The job must become due.
 	for _, section := range []string{"Settings", "A lock with a fencing token", "A scheduled job that runs once", "A sequence"} {
 		code := docrun.Blocks(t, "../../docs/guide/java.md", section, 1)[0]
 		file := filepath.Join(dir, regexp.MustCompile(`(?m)^class (\w+)`).FindStringSubmatch(code)[1]+".java")
