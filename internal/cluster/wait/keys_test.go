@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
@@ -487,6 +488,7 @@ func TestKeyWaitersSurviveLayoutChanges(t *testing.T) {
 				waiters := blockOn(t, c, 2, 1, 0, 0, 1, 2)
 				time.Sleep(idle)
 				change()
+				synctest.Wait() // Until the former leader knows, it wakes a waiter for a push that Raft then refuses.
 				serveInOrder(t, c, 0, waiters)
 			}
 		}
