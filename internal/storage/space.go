@@ -208,7 +208,6 @@ func (b *spaceBudget) endWrite() {
 // space for all tables, so a waiting compaction normally occupies none. Later calls wait only if
 // another program has taken the claimed space.
 func (b *spaceBudget) beforeTable(worker int) {
-	<-b.opened
 	try := func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()

@@ -28,6 +28,7 @@ type Store struct {
 	mergeLocks   sync.Map // of *sync.Mutex, by partition ID
 	writeSets    sync.Pool
 	lock         *os.File
+	level0Tables int // the number of tables from which Badger compacts level 0
 
 	closing  sync.Once
 	closeErr error
@@ -71,8 +72,13 @@ func open(o Options) (*Store, error) {
 		return nil, err
 	}
 	logger := s.badgerLogger()
-	if o.DiskFree != nil {
-		logger.BeforeTable = s.space.beforeTable
+	pacer := &pacer{interval: s.tableInterval, turn: make(chanMutex, 1)}
+	logger.BeforeTable = func(worker int) {
+		<-s.space.opened
+		pacer.beforeTable()
+		if o.DiskFree != nil {
+			s.space.beforeTable(worker)
+		}
 	}
 	logger.OnCompacted = func(worker int) {
 		<-s.space.opened
@@ -85,6 +91,7 @@ func open(o Options) (*Store, error) {
 	}
 	openBytes := max(o.MemTableBytes, replayBytes)
 	options := o.badger(s.limits, logger).WithMemTableSize(openBytes)
+	s.level0Tables = options.NumLevelZeroTables
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	beforeOpen := badgerx.LatestRecord()
 	if err := s.await(func() error { return s.openBadger(options) }); err != nil {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/fs/diskfree"
+	"kahuna/internal/base/fs/fsync"
 )
 
 const (
@@ -107,6 +108,7 @@ func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 		return err
 	}
 	zeros := make([]byte, min(fillPieceBytes, to-from))
+	spreader := fsync.NewSpreader(f, to-from)
 	for off, synced := from, from; off < to; {
 		n, err := f.WriteAt(zeros[:min(int64(len(zeros)), to-off)], off)
 		if err != nil {
@@ -114,6 +116,9 @@ func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 		}
 		if off += int64(n); off-synced < fillBytes && off < to {
 			continue
+		}
+		if err := spreader.WriteBack(synced, off); err != nil {
+			return err
 		}
 		if err := sync(f); err != nil {
 			return err

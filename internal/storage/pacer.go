@@ -1,0 +1,58 @@
+package storage
+
+import (
+	"time"
+
+	badger "github.com/dgraph-io/badger/v4"
+)
+
+const (
+	// pacedRate is the rate of compactions that keep up, in bytes per second. It is a quarter of a common cloud volume's.
+	pacedRate = 32 << 20
+	// pacedBacklogMax is the backlog from which compactions do not pause.
+	pacedBacklogMax = 4
+	// pacePoll is the interval at which a paused compaction checks whether it has become urgent.
+	pacePoll = 50 * time.Millisecond
+)
+
+// pacer spaces the tables that compactions write. Badger would sync a dozen at once, and the syncs of the Raft log would
+// wait behind all of them.
+type pacer struct {
+	// interval returns the current time between two tables.
+	interval func() time.Duration
+	turn     chanMutex // held during a pause
+}
+
+// beforeTable blocks a compaction until its next table is due.
+func (p *pacer) beforeTable() {
+	p.turn.lock()
+	defer p.turn.unlock()
+	for waited := time.Duration(0); ; {
+		pause := min(p.interval()-waited, pacePoll)
+		if pause <= 0 {
+			return
+		}
+		time.Sleep(pause)
+		waited += pause
+	}
+}
+
+// tableInterval is pacer.interval. It returns 0 if a caller waits for the compaction, or the disk needs its space.
+func (s *Store) tableInterval() time.Duration {
+	awaited := isClosed(s.space.interrupted) || len(s.compactor.running) > 0
+	if awaited || !s.history.HasSpareRoom(pacedBacklogMax*s.space.tableBytes()) {
+		return 0
+	}
+	return pacedInterval(s.db.Levels(), s.level0Tables)
+}
+
+// pacedInterval doubles the rate for each table by which level 0 exceeds its limit. Badger postpones level 0 while
+// the levels below are too large, so that backlog covers them too.
+func pacedInterval(levels []badger.LevelInfo, level0Tables int) time.Duration {
+	backlog := max(levels[0].NumTables-level0Tables, 0)
+	if backlog >= pacedBacklogMax {
+		return 0
+	}
+	largestTable := levels[len(levels)-1].TargetFileSize
+	return time.Duration(largestTable) * time.Second / pacedRate >> backlog
+}
