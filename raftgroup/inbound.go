@@ -139,13 +139,27 @@ func (t *transport) run() {
 	for {
 		select {
 		case in := <-t.queue:
-			if in.ctx.Err() == nil { // Otherwise the sender has given up and will retry.
-				in.answer <- t.process(in)
+			for in != nil {
+				in = t.answer(in)
 			}
 		case <-t.ctx.Done():
 			return
 		}
 	}
+}
+
+// answer handles a request and its continuations. It returns the next request if it has taken that from the queue.
+func (t *transport) answer(in *inbound) (next *inbound) {
+	if in.ctx.Err() != nil { // The sender has given up and will retry.
+		return nil
+	}
+	merged, next := t.takeContinuations(in)
+	r := t.process(in)
+	in.answer <- r
+	for _, part := range merged {
+		part.answer <- r
+	}
+	return next
 }
 
 // process applies the workarounds to a request and passes it to Raft, unless Raft must not see it.
