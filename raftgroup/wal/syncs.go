@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/histogram"
 )
 
@@ -19,6 +20,7 @@ type SyncProgress struct {
 // syncTimer times the writer's syncs. It is safe for concurrent use.
 type syncTimer struct {
 	durations histogram.Durations
+	shortest  clock.Shortest
 
 	mu    sync.Mutex
 	ended SyncProgress
@@ -35,6 +37,7 @@ func (t *syncTimer) end() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	took := time.Since(t.began)
+	t.shortest.Observe(t.began, took)
 	t.began = time.Time{}
 	t.ended.Count++
 	t.ended.Total += took
@@ -44,6 +47,9 @@ func (t *syncTimer) end() {
 
 // SyncTimes returns the durations of the syncs that made batches durable.
 func (l *Log) SyncTimes() *histogram.Durations { return &l.syncs.durations }
+
+// ShortestSync returns the duration of the shortest recent sync.
+func (l *Log) ShortestSync() time.Duration { return l.syncs.shortest.Get() }
 
 // Latest returns the duration of the last sync, or of the running one if that has already taken longer.
 func (p SyncProgress) Latest() time.Duration { return max(p.Last, p.Running) }

@@ -49,7 +49,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
 	n.router = router.New(ctx, cfg.Router, router.Deps{
 		Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.checkDisk,
-		OwnSync: func() time.Duration { return n.log.SyncProgress().Latest() },
+		OwnSync: func() time.Duration { return n.log.SyncProgress().Latest() }, ShortestSync: n.log.ShortestSync,
 	})
 	n.shipper = ship.New(n.router, n.endpoint)
 	n.meta = meta.New(meta.Deps{Router: n.router, Store: n.store, Replica: func() *partition.Replica { return n.set.Get(fsm.Meta) }})

@@ -49,6 +49,8 @@ type Deps struct {
 	CheckDisk func(op.Op) error
 	// OwnSync is pace.Meter.OwnSync.
 	OwnSync func() time.Duration
+	// ShortestSync, unless it is nil, returns the duration of this node's shortest recent sync.
+	ShortestSync func() time.Duration
 }
 
 // Router sends operations to the leaders of their partitions and retries them as needed.
@@ -60,6 +62,7 @@ type Router struct {
 	timestamps partition.TimestampSource
 	mergedInto func(id uint32) *partition.Replica
 	checkDisk  func(op.Op) error
+	syncTime   func() time.Duration // Deps.ShortestSync
 	timeout    time.Duration
 	writerWait time.Duration
 	pace       pace.Meter
@@ -84,6 +87,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		timestamps: deps.Timestamps,
 		mergedInto: deps.MergedInto,
 		checkDisk:  deps.CheckDisk,
+		syncTime:   deps.ShortestSync,
 		timeout:    cfg.Timeout,
 		writerWait: cfg.WriterWait,
 		pace:       pace.Meter{OwnSync: deps.OwnSync},

@@ -6,9 +6,9 @@ import (
 	"kahuna/internal/base/yield"
 )
 
-// A message costs both nodes far more than a request in it. If the leader is near, a forward queue
+// A message costs both nodes far more than a request in it. If a response is quick, a forward queue
 // therefore lets its requests wait for the message in flight and share the next one. It overlaps
-// messages if the leader is distant, if many requests wait, or if the messages in flight are overdue.
+// messages if the network or the disks take long, if many requests wait, or if the messages in flight are overdue.
 // A slow leader gets further messages at long intervals. Otherwise a request would wait for a slot as long
 // as it then waits for its response.
 
@@ -34,8 +34,11 @@ const (
 	windowSize = 4
 	// holdsPerTimeout divides the request timeout into the longest wait for a message in flight.
 	holdsPerTimeout = 10
-	// slotsMax is the number of slots. Those beyond the window last for a whole request timeout.
-	slotsMax = windowSize + holdsPerTimeout
+	// spacedMax is how many may be in flight if the leader is not near. Those beyond the window are evenly spaced,
+	// because messages that have left together would also return together.
+	spacedMax = 2 * windowSize
+	// slotsMax is the number of slots. Those beyond spacedMax last for a whole request timeout.
+	slotsMax = spacedMax + holdsPerTimeout
 	// overlapBatches is how many waiting batches are worth a message of their own.
 	overlapBatches = 32
 	// overdueFactor times the average latency is the age at which a message is overdue.
@@ -89,15 +92,29 @@ func (q *forwardQueue) holdTime() time.Duration {
 			newest = at
 		}
 	}
-	hold := q.r.timeout / holdsPerTimeout
+	if inFlight == 0 {
+		return 0
+	}
+	hold, near := q.r.timeout/holdsPerTimeout, q.leaderIsNear()
 	switch {
+	case inFlight >= spacedMax, inFlight >= windowSize && near:
 	case inFlight >= windowSize:
-	case inFlight == 0 || len(q.waiting) >= overlapBatches || !q.r.endpoint.Near(q.r.KnownLeader(q.id)):
+		hold = min(hold, q.latency/windowSize)
+	case !near || len(q.waiting) >= overlapBatches:
 		return 0
 	default:
 		hold = min(hold, overdueFactor*q.latency)
 	}
 	return hold - time.Since(newest)
+}
+
+// leaderIsNear counts a sync for a write. This node's disk stands in for those of the partition.
+func (q *forwardQueue) leaderIsNear() bool {
+	var work time.Duration
+	if q.kind.writes() && q.r.syncTime != nil {
+		work = q.r.syncTime()
+	}
+	return q.r.endpoint.Near(q.r.KnownLeader(q.id), work)
 }
 
 // finish records the latency of a slot's message. It reports whether the slot should send another,

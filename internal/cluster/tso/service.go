@@ -159,12 +159,12 @@ func (s *Service) Next(ctx context.Context, n int) (op.Timestamp, error) {
 // Near reports whether this node and a quorum of the meta group's voters, which includes the leader,
 // are near each other, as far as this node has called them.
 func (s *Service) Near() bool {
-	if leader := s.deps.Routes.KnownLeader(fsm.Meta); !s.deps.Endpoint.Near(leader) {
+	if leader := s.deps.Routes.KnownLeader(fsm.Meta); !s.deps.Endpoint.Near(leader, 0) {
 		return false
 	}
 	voters, near := s.deps.Routes.State().MetaVoters, 0
 	for _, id := range voters {
-		if s.deps.Endpoint.Near(id) {
+		if s.deps.Endpoint.Near(id, 0) {
 			near++
 		}
 	}

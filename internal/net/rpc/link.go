@@ -41,7 +41,7 @@ const (
 // link is what an endpoint knows about the connection to one other node.
 type link struct {
 	node      string
-	roundTrip roundTrip
+	roundTrip clock.Shortest
 	path      atomic.Pointer[path]
 	// generation is the last known generation of the node's stampTable, or 0.
 	generation atomic.Uint64

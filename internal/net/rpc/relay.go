@@ -42,7 +42,7 @@ func (e *Endpoint) exchange(ctx context.Context, addr, node string, request []by
 	began := time.Now()
 	response, err := e.callVia(callCtx, p.relay, addr, request)
 	if err == nil {
-		l.roundTrip.observe(began, time.Since(began))
+		l.roundTrip.Observe(began, time.Since(began))
 		return response, nil
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) {

@@ -1,34 +1,6 @@
 package rpc
 
-import (
-	"sync"
-	"time"
-)
-
-// roundTripWindow is the least time for which a sample counts. It counts for at most twice as long,
-// unless no later call is made.
-const roundTripWindow = time.Minute
-
-// roundTrip tracks the shortest recent call to a node. Unlike an average, it reflects the distance to
-// the node and not its load.
-type roundTrip struct {
-	mu                sync.Mutex
-	since             time.Time // when the current window began
-	current, previous time.Duration
-}
-
-func (r *roundTrip) observe(began time.Time, took time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case r.since.IsZero():
-		r.since, r.current, r.previous = began, took, took
-	case began.Sub(r.since) >= roundTripWindow:
-		r.since, r.current, r.previous = began, took, r.current
-	default:
-		r.current = min(r.current, took)
-	}
-}
+import "time"
 
 // RoundTrip returns the duration of the shortest recent call to a node, or 0 if there was none.
 func (e *Endpoint) RoundTrip(node string) time.Duration {
@@ -36,15 +8,14 @@ func (e *Endpoint) RoundTrip(node string) time.Duration {
 	if !ok {
 		return 0
 	}
-	r := &l.(*link).roundTrip
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return min(r.current, r.previous)
+	return l.(*link).roundTrip.Get()
 }
 
-// nearRoundTrip is the round trip below which a node is near.
-const nearRoundTrip = time.Millisecond
+// nearResponse is the response time below which a node is near.
+const nearResponse = time.Millisecond
 
-// Near reports whether waiting for a node's response is cheap. A caller should then batch its
-// requests behind the one in flight instead of overlapping them.
-func (e *Endpoint) Near(node string) bool { return e.RoundTrip(node) < nearRoundTrip }
+// Near reports whether waiting for a node's response is cheap, if the node needs at least the time work for it. A caller
+// should then batch its requests behind the one in flight instead of overlapping them.
+func (e *Endpoint) Near(node string, work time.Duration) bool {
+	return e.RoundTrip(node)+work < nearResponse
+}
