@@ -68,6 +68,12 @@ func (s *Service) takeOver(ctx context.Context, term uint64) error {
 			clock.Pause(ctx, syncRetry) // Too few clocks have responded to outvote a wrong one.
 			continue
 		}
+		// A stopping node transfers both leaderships at once. The partition's next leader can vouch for the fast path.
+		if !known.complete {
+			if leader, ok := s.revokeEverywhere(ctx, state); ctx.Err() != nil || ok && leader != partitionLeader {
+				continue
+			}
+		}
 		return s.succeed(ctx, term, s.newPredecessor(bound, known), poll)
 	}
 	return nil

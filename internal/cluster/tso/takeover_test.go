@@ -271,3 +271,22 @@ func TestTakeoverLogsALargeGap(t *testing.T) {
 		})
 	}
 }
+
+// The only partition changes its leader between the revocation and the query, as in a planned stop.
+func TestTakeoverFollowsThePartitionsLeader(t *testing.T) {
+	onFixture(t, "abc", func(f *fixture) {
+		f.onePartition()
+		f.partitionLeader.set("c")
+		f.setDelays("c", 10*ms)
+		time.AfterFunc(ms, func() { f.partitionLeader.set("") })
+		time.AfterFunc(30*ms, func() { f.partitionLeader.set("b") })
+		last := f.in(200 * ms)
+		f.bound.at, f.nodes["b"].last = f.in(2*time.Second), last
+		for _, n := range f.nodes {
+			n.witness.merge(record{seen: f.in(0), complete: true})
+		}
+		if first, took := f.takeOver(); first <= last || took > 100*ms {
+			t.Errorf("the first timestamp is %d after %v, want one above %d without a wait for the bound", first, took, last)
+		}
+	})
+}
