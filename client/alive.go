@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -202,14 +204,22 @@ func (p *Pool) endCheck(addr int, silent bool) (ended bool) {
 func (p *Pool) isSilent(c *Client, addr int, r role) bool {
 	ctx, cancel := context.WithTimeout(p.open, callTimeout)
 	defer cancel()
+	// A node that stops has given up its leaderships and refuses connections, but it still completes its requests.
+	var stopping atomic.Bool
 	if r.leads() {
 		suspicion := time.AfterFunc(leaderSuspected, func() {
 			p.awaitSuccessor(ctx, addr, r)
-			cancel()
+			if !stopping.Load() {
+				cancel()
+			}
 		})
 		defer suspicion.Stop()
 	}
-	err := c.Try(ctx, Policy{Repeatable: true, Harmless: true}, c.ping)
+	err := c.Try(ctx, Policy{Repeatable: true, Harmless: true}, func(ctx context.Context) error {
+		err := c.ping(ctx)
+		stopping.Store(errors.Is(err, syscall.ECONNREFUSED))
+		return err
+	})
 	_, replied := errors.AsType[*ServerError](err)
 	return err != nil && !replied
 }

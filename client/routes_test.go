@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -218,5 +219,20 @@ func TestHolderFindsItsReservedConnection(t *testing.T) {
 			t.Error(err)
 		}
 		c.want(t, "UNLOCK", map[string]int{"n0": 1})
+	})
+}
+
+// A stopping leader has a successor too, but its requests get the whole time of a liveness check.
+func TestStoppingLeaderIsNotLeftEarly(t *testing.T) {
+	routed(t, []string{"n0", "n1", "n2"}, func(t *testing.T, c fakeCluster, p *Pool) {
+		warm(t, p)
+		c.lead("n2", "n2")
+		stopping := New(Options{Addrs: []string{"n1"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		}})
+		began := time.Now()
+		if silent := p.isSilent(stopping, 1, p.roleOf(1)); !silent || time.Since(began) != callTimeout {
+			t.Errorf("silent: %v after %v, want true after %v", silent, time.Since(began), callTimeout)
+		}
 	})
 }

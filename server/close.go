@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"io"
+	"net"
 	"runtime/debug"
 	"time"
 )
@@ -39,6 +40,10 @@ func (c *conn) linger() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
+	}
+	// A TLS client may buffer the close notification with the last reply, and would see no change on its socket.
+	if tcp, ok := c.raw.(*net.TCPConn); ok && c.raw != c.nc {
+		tcp.CloseWrite()
 	}
 	c.raw.SetReadDeadline(time.Now().Add(lingerTime))
 	io.CopyN(io.Discard, c.raw, lingerBytes)

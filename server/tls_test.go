@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"io"
 	"math/big"
 	"net"
 	"slices"
@@ -91,4 +92,33 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close() // Shutdown does not wait for its handshake.
+}
+
+func TestLingerEndsTheStreamBelowTLS(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	near, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer near.Close()
+	far, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer far.Close()
+	secure := tls.Server(far, &tls.Config{Certificates: []tls.Certificate{testCertificate(t)}})
+	go func() {
+		secure.Handshake()
+		(&conn{nc: secure, raw: far}).linger()
+	}()
+	near.SetDeadline(time.Now().Add(30 * time.Second))
+	for _, stream := range []net.Conn{tls.Client(near, &tls.Config{InsecureSkipVerify: true}), near} {
+		if _, err := stream.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("the %T returned %v, want EOF", stream, err)
+		}
+	}
 }
