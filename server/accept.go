@@ -54,21 +54,20 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 // admit starts serving a connection. If the server has MaxClients connections, the new one gets a
 // reserved place or is rejected.
 func (s *Server) admit(nc net.Conn, port PortKind) {
-	// Sentinel clients need no login, so they get neither all ordinary places nor the reserved ones.
 	sentinel := port == PortSentinel
-	if most := s.MaxClients(); sentinel && s.sentinels.Load() >= most-most/4 {
+	if sentinel && s.sentinels.Load() >= s.sentinelShare() {
 		s.reject(nc)
 		return
 	}
-	ordinary := s.takePlace()
+	ordinary := s.takePlace() || !sentinel && s.displaceSentinel()
 	if !ordinary && (sentinel || s.cfg.ReservedClients == 0) {
 		s.reject(nc)
 		return
 	}
-	if sentinel {
-		s.sentinels.Add(1)
-	}
 	c := newConn(s, s.lastID.Add(1), nc, port)
+	if sentinel {
+		s.addSentinel(c)
+	}
 	if tcp, ok := c.raw.(*net.TCPConn); ok {
 		tcp.SetNoDelay(true)
 		tcp.SetKeepAliveConfig(keepAlive(s.KeepAlive()))

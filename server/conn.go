@@ -39,6 +39,7 @@ type conn struct {
 	spare   int             // bytes taken from srv.spare
 
 	reserved  *Reserved // nil for an ordinary connection
+	displaced bool      // set by Server.displaceSentinel; guarded by Server.mu
 	bytes     byteCounters
 	outageMax time.Duration // the outage that detectLoss tolerates, or 0
 

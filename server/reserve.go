@@ -59,8 +59,8 @@ func (s *Server) reserve(c *conn) {
 
 // vacate frees the place of a connection that has ended, reserved or not.
 func (s *Server) vacate(c *conn) {
-	if c.port == PortSentinel {
-		s.sentinels.Add(-1)
+	if c.port == PortSentinel && !s.removeSentinel(c) {
+		return
 	}
 	r := c.reserved
 	if r == nil {

@@ -36,9 +36,10 @@ type Server struct {
 	tasks     *taskgroup.Stopper
 	rejecting atomic.Int64 // the rejections in progress
 
-	mu       sync.Mutex
-	conns    map[int64]*conn
-	reserved []*Reserved // oldest first
+	mu           sync.Mutex
+	conns        map[int64]*conn
+	reserved     []*Reserved // oldest first
+	displaceable []*conn     // Sentinel connections in the last quarter of the places, oldest first
 
 	openPollerOnce  sync.Once
 	closePollerOnce sync.Once

@@ -144,4 +144,13 @@ func TestSentinelPortAnswersWhilePlacesAreFree(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 	}
+	displaced := newClient(connect())
+	c := dial()
+	c.send(t, "PING\r\n")
+	c.expect(t, "+PONG\r\n")
+	displaced.expectClosed(t)
+	for len(r.connections()) > 4 || r.sentinels.Load() > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	newClient(connect()).expect(t, "-"+errMaxClients+"\r\n")
 }
