@@ -79,6 +79,10 @@ func TestPingFindsItsServerByTLS(t *testing.T) {
 	if code, out, log := command(env(cert, key), "ping"); code != 0 || out != "PONG\n" {
 		t.Errorf("exit %d, printed %q, logged %q", code, out, log)
 	}
+	nested := append(env(cert, key), "KAHUNA_ADDR="+l.Addr().String()) // as under kahuna lock
+	if code, _, log := command(nested, "ping", "--config", os.DevNull); code != 0 {
+		t.Errorf("with --config and its server's address: exit %d, logged %q", code, log)
+	}
 	other, otherKey := certificate(t)
 	if code, _, log := command(env(other, otherKey), "ping"); code != exit.Unavailable || !strings.Contains(log, "another certificate") {
 		t.Errorf("another server: exit %d, logged %q", code, log)

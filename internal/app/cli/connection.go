@@ -77,7 +77,7 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	if err != nil {
 		return o, usage(err)
 	}
-	if len(o.Addrs) > 0 {
+	if len(o.Addrs) > 0 && !c.configHasAddress(o.Addrs) {
 		return o, nil
 	}
 	own, err := c.ownServer()
@@ -92,6 +92,15 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 		}
 	}
 	return o, nil
+}
+
+// configHasAddress reports whether addrs is only the server of --config. kahuna lock passes that address on to its command.
+func (c *invocation) configHasAddress(addrs []string) bool {
+	if !c.IsSet("config") {
+		return false
+	}
+	own, err := c.ownServer()
+	return err == nil && slices.Equal(addrs, []string{reachable(own.Listen)})
 }
 
 // clientOptions returns the connection settings, with the server's own password if the command line has none. That
