@@ -69,7 +69,7 @@ func (c *checkpointer) run(capture func()) error {
 	}
 	for _, m := range extents {
 		// A missing file was flushed to a table, which is durable.
-		if err := fsync.SyncSpread(filepath.Join(c.dir, badgerx.MemName(m.ID)), m.End); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := fsync.Sync(filepath.Join(c.dir, badgerx.MemName(m.ID))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -71,6 +71,10 @@ func (m *maintainer) nextJob() func() error {
 func (m *maintainer) makeNext() error {
 	m.log.mu.Lock()
 	m.log.tries++
+	o := m.log.o
+	if m.log.tries > 1 && !m.fullLogged { // Otherwise the current segment may be nearly full.
+		o.afterFill = m.pacer(m.log.stats.Bytes)
+	}
 	number := m.log.segs[len(m.log.segs)-1].number + 1
 	m.log.mu.Unlock()
 	var seg *segment
@@ -79,7 +83,7 @@ func (m *maintainer) makeNext() error {
 		err = check()
 	}
 	if err == nil {
-		seg, err = createSegment(m.log.o, number)
+		seg, err = createSegment(o, number)
 	}
 	full := err != nil && isNoSpace(err)
 	m.log.mu.Lock()
@@ -105,6 +109,30 @@ func (m *maintainer) makeNext() error {
 	}
 	m.fullLogged = full
 	return nil
+}
+
+// pacer returns an Options.afterFill that spreads the zeros over time, so that they leave the disk's bandwidth to the
+// writer's syncs. It pauses only while the zeros stay well ahead of what the log has written since startBytes.
+func (m *maintainer) pacer(startBytes uint64) func(filled int64) error {
+	return func(filled int64) error {
+		l := m.log
+		l.mu.Lock()
+		ahead := uint64(filled) > 4*(l.stats.Bytes-startBytes)
+		awaited := l.tried < l.wanted || l.maintainerStop.Load()
+		watermarkDue := l.durable > l.watermark.current.seq && !time.Now().Before(m.watermarkAfter)
+		l.mu.Unlock()
+		if !ahead || awaited {
+			return nil
+		}
+		select {
+		case <-time.After(fillPause):
+		case <-l.kick:
+		}
+		if watermarkDue {
+			return m.saveWatermark(l.watermark.current.first)
+		}
+		return nil
+	}
 }
 
 // saveWatermark advances the watermark to the last durable batch and records first as the oldest

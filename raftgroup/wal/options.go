@@ -24,6 +24,8 @@ const (
 	watermarkInterval = time.Second // minimum time between lazy watermark writes
 	retryInterval     = time.Second // between preallocation attempts on a full disk
 
+	fillPause = 125 * time.Millisecond // after fillBytes, which makes 32 MiB/s
+
 	cacheEntries = 4096
 	cacheBytes   = 16 << 20 // data and extensions of all groups
 
@@ -58,6 +60,8 @@ type Options struct {
 	OnFault func(error)
 
 	syncDirectory func(*os.File) error
+	// afterFill, unless it is nil, is called between the synced parts of a new segment, with the bytes so far.
+	afterFill func(filled int64) error
 }
 
 func (o Options) withDefaults() (Options, error) {

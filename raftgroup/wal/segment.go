@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/fs/diskfree"
-	"kahuna/internal/base/fs/fsync"
 )
 
 const (
@@ -76,7 +75,7 @@ func (o Options) createFile(path string, header []byte, zeros int64) error {
 		return err
 	}
 	if zeros > 0 {
-		err = fill(f, 0, zeros, o.Sync)
+		err = o.fill(f, 0, zeros)
 	}
 	if err == nil {
 		err = writeSynced(f, header, 0, o.Sync)
@@ -103,12 +102,11 @@ func writeSynced(f *os.File, b []byte, off int64, sync func(*os.File) error) err
 // fill writes zeros and syncs periodically, so that a batch's sync never waits for the whole
 // segment. It writes small pieces because Linux caches a file in units as large as the writes, and
 // each later sync processes whole dirty units.
-func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
+func (o Options) fill(f *os.File, from, to int64) error {
 	if err := diskfree.Allocate(f, from, to-from); err != nil {
 		return err
 	}
 	zeros := make([]byte, min(fillPieceBytes, to-from))
-	spreader := fsync.NewSpreader(f, to-from)
 	for off, synced := from, from; off < to; {
 		n, err := f.WriteAt(zeros[:min(int64(len(zeros)), to-off)], off)
 		if err != nil {
@@ -117,10 +115,11 @@ func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 		if off += int64(n); off-synced < fillBytes && off < to {
 			continue
 		}
-		if err := spreader.WriteBack(synced, off); err != nil {
-			return err
+		err = o.Sync(f)
+		if err == nil && o.afterFill != nil && off < to {
+			err = o.afterFill(off - from)
 		}
-		if err := sync(f); err != nil {
+		if err != nil {
 			return err
 		}
 		synced = off
@@ -131,7 +130,7 @@ func fill(f *os.File, from, to int64, sync func(*os.File) error) error {
 // grow enlarges an empty segment for an oversized batch. On a full disk it leaves the segment
 // unchanged.
 func (s *segment) grow(o Options, size int64) error {
-	if err := fill(s.f, s.size.Load(), size, o.Sync); err != nil {
+	if err := o.fill(s.f, s.size.Load(), size); err != nil {
 		return errors.Join(err, s.f.Truncate(s.size.Load()))
 	}
 	h := segmentHeader{number: s.number, salt: s.salt, size: uint64(size)}

@@ -8,15 +8,12 @@ import (
 )
 
 // Sync makes the contents of a file or the entries of a directory durable.
-func Sync(path string) error { return SyncSpread(path, 0) }
-
-// SyncSpread is Sync for a file whose first n bytes pass a Spreader.
-func SyncSpread(path string, n int64) error {
+func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(NewSpreader(f, n).WriteBack(0, n), f.Sync(), f.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // TempSuffix ends the name of a file that is not complete yet.
@@ -28,10 +25,7 @@ func WriteFile(path string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	n, err := f.Write(content)
-	if err == nil {
-		err = NewSpreader(f, int64(n)).WriteBack(0, int64(n))
-	}
+	_, err = f.Write(content)
 	return Publish(f, err, path)
 }
 
