@@ -96,7 +96,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 360 in the part cloud)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 120 in the part cloud)")
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 3, by part)")
 	fs.DurationVar(&o.warmup, "warmup", 3*time.Minute, "longest time for which a system is kept under load until its rate is level; 0 measures cold systems")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")

@@ -164,8 +164,8 @@ func (o *options) cloudStages() (stages []stage) {
 		stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(workload.IDDiskOne, setup, name)})
 	}
 	for _, name := range systems {
-		setup := report.Setup{Nodes: 3, Keys: workload.Keys, Rate: 150, ValueBytes: 8000}
-		stages = append(stages, stage{rounds: 1, measure: 6 * time.Minute, groups: newGroup(workload.IDDiskThree, setup, name)})
+		setup := report.Setup{Nodes: 3, Keys: workload.Keys, Rate: 400, ValueBytes: 8000}
+		stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(workload.IDDiskThree, setup, name)})
 	}
 	zones := report.Setup{Nodes: 3, Keys: 1000, Rate: 1000, ValueBytes: workload.ValueBytes,
 		RoundTrip: 700 * time.Microsecond, SyncDelay: 2 * time.Millisecond}
