@@ -58,7 +58,7 @@ func (s *Sentinel) Announce(from, to string) {
 	s.hub.Local(pubsub.Message{Channel: []byte("+switch-master"), Payload: []byte(old + " " + host + " " + port)})
 }
 
-// Used reports whether the port has a client. One that polls may connect anew for each question.
+// Used reports whether the port has a client. One that polls may open a new connection for each question.
 func (s *Sentinel) Used() bool {
 	askedAt := s.askedAt.Load()
 	return s.HasClients() || askedAt != nil && time.Since(*askedAt) < sentinel.SwitchTime
