@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,20 +19,63 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 )
 
-// copyCrashed copies the directory of a log whose writer is paused, as a crash would leave it. The
-// maintainer may run: the watermark is read last, so its first segment is valid for the copy.
-func copyCrashed(t testing.TB, from, to string) {
+// syncedNames holds the names that a directory had at its last sync. A power failure loses the files with other names.
+type syncedNames struct{ files atomic.Pointer[[]os.DirEntry] }
+
+// sync is an Options.Sync.
+func (s *syncedNames) sync(f *os.File) error {
+	if info, err := f.Stat(); err != nil || !info.IsDir() {
+		return err
+	}
+	files, err := os.ReadDir(f.Name())
+	s.files.Store(&files)
+	return err
+}
+
+// copyCrashed copies the directory of a log whose writer is paused, as a power failure would leave it. The
+// maintainer may run: the watermark's name sorts last, so its first segment is valid for the copy.
+func (s *syncedNames) copyCrashed(t testing.TB, from, to string) {
 	check(t, os.MkdirAll(to, 0o700))
-	files, err := os.ReadDir(from)
-	check(t, err)
-	slices.SortFunc(files, func(a, b os.DirEntry) int { return strings.Compare(a.Name(), b.Name()) }) // digits before "mark"
-	for _, f := range files {
+	for _, f := range *s.files.Load() {
 		b, err := os.ReadFile(filepath.Join(from, f.Name()))
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}
 		check(t, err)
 		check(t, os.WriteFile(filepath.Join(to, f.Name()), b, 0o600))
+	}
+}
+
+// The negative control is a disk that ignores the syncs of the directory once the log is open.
+func TestNewSegmentsSurviveAPowerFailure(t *testing.T) {
+	const entries = 20
+	for _, honest := range []bool{true, false} {
+		var names syncedNames
+		o := options(t.TempDir())
+		o.SegmentBytes, o.Sync = 4<<10, names.sync
+		l := open(t, o)
+		var atOpen syncedNames
+		atOpen.files.Store(names.files.Load())
+		for i := uint64(1); i <= entries; i++ {
+			check(t, l.Group(1).StoreLogs(run(i, i, 1, 1000)))
+		}
+		disk := &names
+		if !honest {
+			disk = &atOpen
+		}
+		crashed := t.TempDir()
+		disk.copyCrashed(t, o.Dir, crashed)
+		check(t, l.Close())
+
+		var last uint64
+		recovered, err := Open(options(crashed))
+		if err == nil {
+			last, err = recovered.Group(1).LastIndex()
+			check(t, recovered.Close())
+		}
+		if whole := last == entries; whole != honest {
+			t.Errorf("honest disk %v: recovered %d of %d entries, error %v", honest, last, entries, err)
+		}
 	}
 }
 
@@ -57,17 +99,18 @@ type crasher struct {
 	to      string
 	log     atomic.Pointer[Log]
 	steps   atomic.Int64
+	names   syncedNames
 	crashes []crash // belongs to the writer until the log is closed
 }
 
 func (c *crasher) sync(f *os.File) error {
 	l := c.log.Load()
 	if l == nil || !isSegment(f) || f != l.current().f || c.r.Intn(8) != 0 {
-		return nil
+		return c.names.sync(f)
 	}
 	dir := filepath.Join(c.to, fmt.Sprint(len(c.crashes)))
 	c.crashes = append(c.crashes, crash{dir, int(c.steps.Load())})
-	copyCrashed(c.t, l.o.Dir, dir)
+	c.names.copyCrashed(c.t, l.o.Dir, dir)
 	path := segmentPath(dir, l.current().number)
 	b, err := os.ReadFile(path)
 	if err != nil {
