@@ -45,7 +45,7 @@ const failedCloseWait = 3 * time.Second
 // indexes of the history files after it has recovered Badger, which holds their catalog.
 func Open(o Options) (*Store, error) {
 	o.setDefaults()
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := fsync.MkdirAll(o.Dir); err != nil {
 		return nil, err
 	}
 	if err := diskfree.OverwriteInPlace(o.Dir); err != nil {

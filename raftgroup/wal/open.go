@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kahuna/internal/base/fs/diskfree"
+	"kahuna/internal/base/fs/fsync"
 )
 
 // Open opens or creates the log in o.Dir and verifies all of it. If it returns *CorruptError,
@@ -19,7 +20,7 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := fsync.MkdirAll(o.Dir); err != nil {
 		return nil, err
 	}
 	if err := diskfree.OverwriteInPlace(o.Dir); err != nil {

@@ -20,7 +20,7 @@ const lockName = "LOCK"
 
 // lockDataDir creates the directory if needed and locks it until the result is closed.
 func lockDataDir(dir string) (io.Closer, error) {
-	if err := makeDir(filepath.Clean(dir)); err != nil {
+	if err := fsync.MkdirAll(dir); err != nil {
 		return nil, exit.With(exit.Config, fmt.Errorf("data-dir = %q cannot be used: %w", dir, err))
 	}
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
@@ -61,24 +61,4 @@ func owner(f *os.File) string {
 		return "(unknown)"
 	}
 	return id
-}
-
-// makeDir creates dir and its missing parents. It syncs each new directory entry, so that a power
-// failure cannot lose the directory together with the data synced inside it.
-func makeDir(dir string) error {
-	info, err := os.Stat(dir)
-	if err == nil && !info.IsDir() {
-		return &os.PathError{Op: "open", Path: dir, Err: syscall.ENOTDIR}
-	}
-	if !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	parent := filepath.Dir(dir)
-	if err := makeDir(parent); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
-		return err
-	}
-	return fsync.Sync(parent)
 }

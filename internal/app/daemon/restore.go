@@ -52,7 +52,7 @@ func createDataDir(ctx context.Context, cfg config.Config, fill func(*config.Con
 	if _, err := os.Stat(dir); err != nil {
 		parent = filepath.Dir(dir)
 	}
-	if err := makeDir(parent); err != nil {
+	if err := fsync.MkdirAll(parent); err != nil {
 		return exit.With(exit.Config, err)
 	}
 	isolate(&cfg)

@@ -12,13 +12,13 @@ package replicas
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -144,7 +144,7 @@ func (m *Manager) Open(id uint32) error {
 	if isChild {
 		cfg.Bootstrap, cfg.InitialIndex = peers, fsm.ChildIndex
 	}
-	if err := errors.Join(err, os.MkdirAll(cfg.Dir, 0o700)); err != nil {
+	if err := errors.Join(err, fsync.MkdirAll(cfg.Dir)); err != nil {
 		return err
 	}
 	r, err := partition.Open(cfg)

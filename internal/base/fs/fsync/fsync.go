@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Sync makes the contents of a file or the entries of a directory durable.
@@ -14,6 +15,28 @@ func Sync(path string) error {
 		return err
 	}
 	return errors.Join(f.Sync(), f.Close())
+}
+
+// MkdirAll creates dir and its missing parents for their owner. It syncs each new directory entry, so that a power
+// failure cannot lose the directory together with the data synced inside it.
+func MkdirAll(dir string) error { return mkdirAll(filepath.Clean(dir), Sync) }
+
+func mkdirAll(dir string, sync func(string) error) error {
+	info, err := os.Stat(dir)
+	if err == nil && !info.IsDir() {
+		return &os.PathError{Op: "open", Path: dir, Err: syscall.ENOTDIR}
+	}
+	if !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	parent := filepath.Dir(dir)
+	if err := mkdirAll(parent, sync); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return sync(parent)
 }
 
 // TempSuffix ends the name of a file that is not complete yet.
