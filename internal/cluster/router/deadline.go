@@ -52,3 +52,13 @@ func (t *task) metOutage() bool {
 // GateWait returns how long a leader lets a read wait at the CPU gate before it responds with op.Again.
 // The response must arrive well within the time limit of the call.
 func (r *Router) GateWait() time.Duration { return r.timeout / 8 }
+
+// Waited returns the time since began, rounded for an error. It can differ from the request timeout in both directions,
+// because deadlines move and callers have their own.
+func Waited(began time.Time) time.Duration {
+	waited := time.Since(began)
+	if waited < time.Second {
+		return waited.Round(time.Millisecond)
+	}
+	return waited.Round(100 * time.Millisecond)
+}

@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,6 +79,39 @@ func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
 			if took := time.Since(began); !errors.Is(out.Err, ErrClusterDown) || took > DefaultTimeout {
 				t.Errorf("the write of %q ended after %v with %v", key, took, out.Err)
 			}
+		})
+	}
+}
+
+func TestTimeoutErrorStatesTheTimeWaited(t *testing.T) {
+	for name, test := range map[string]struct {
+		o               op.Op
+		caller, atLeast time.Duration
+	}{
+		"a deadline that moves": {set(lowKey), time.Hour, 2 * DefaultTimeout},
+		"an earlier deadline":   {set(highKey), 2 * time.Second, 2 * time.Second},
+		"a range":               {&op.Count{}, 2 * time.Second, 2 * time.Second},
+	} {
+		runScripted(t, oneRange, func(s *scripted) {
+			s.Pace().Set(pace.Reading{Sync: slowSync})
+			began := time.Now()
+			lose := func() {
+				s.script(func(context.Context, message) (rpc.Raw, error) { return rpc.Raw{codeNotLeader}, nil })
+			}
+			if test.atLeast > DefaultTimeout {
+				s.scriptIntents(slowSync, 1000)
+				time.AfterFunc(test.atLeast, lose)
+			} else {
+				lose()
+			}
+			ctx, cancel := context.WithTimeout(s.ctx, test.caller)
+			defer cancel()
+			err := s.Do(ctx, []op.Op{test.o})[0].Err
+			took := time.Since(began).Round(100 * time.Millisecond)
+			if err == nil || took < test.atLeast || !strings.Contains(err.Error(), " "+took.String()) {
+				t.Errorf("%s: the call ended after %v with %v", name, took, err)
+			}
+			time.Sleep(time.Minute)
 		})
 	}
 }

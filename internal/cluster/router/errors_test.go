@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/memory"
@@ -17,18 +18,20 @@ import (
 
 // The resolution of an intent can be uncertain while the operation that met the intent has certainly failed.
 func TestTimeoutDoesNotQuoteAnUncertainStep(t *testing.T) {
-	for _, step := range []error{errOutcomeUnknown, fmt.Errorf("%w: leadership lost", raftgroup.ErrUncertain)} {
-		err := new(Router).TimeoutError(3, step)
-		const want = "cluster down: partition 3 did not respond within 0s: an internal write was not confirmed in time"
-		if !errors.Is(err, ErrClusterDown) || errors.Is(err, ErrUncertain) || err.Error() != want {
-			t.Errorf("after %q, the error is %q", step, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, step := range []error{errOutcomeUnknown, fmt.Errorf("%w: leadership lost", raftgroup.ErrUncertain)} {
+			err := new(Router).TimeoutError(3, time.Now(), step)
+			const want = "cluster down: partition 3 did not respond within 0s: an internal write was not confirmed in time"
+			if !errors.Is(err, ErrClusterDown) || errors.Is(err, ErrUncertain) || err.Error() != want {
+				t.Errorf("after %q, the error is %q", step, err)
+			}
 		}
-	}
+	})
 }
 
 func TestCauseMakesNoClaimAboutTheEffect(t *testing.T) {
 	for _, step := range []error{
-		new(Router).TimeoutError(3, nil), FinalError(ErrDiskLow, false), ErrDeferred, memory.ErrExhausted,
+		new(Router).TimeoutError(3, time.Now(), nil), FinalError(ErrDiskLow, false), ErrDeferred, memory.ErrExhausted,
 		errors.Join(ErrDeferred, ErrDeferred), errOutcomeUnknown, partition.ErrUncertain,
 	} {
 		got := Cause(step)

@@ -228,7 +228,7 @@ func (m *LeaderMonitor) check(calls []func(), id uint32, p *monitored, now time.
 	if p.lostAt.After(before) {
 		return calls
 	}
-	err := m.r.noLeaderError(id)
+	err := noLeaderError(id, Waited(p.lostAt))
 	for node := range p.waits {
 		calls = p.endWaits(calls, node, before, err)
 	}
@@ -330,12 +330,12 @@ func (r *Router) leadsAt(id uint32, node string) bool {
 	return err == nil
 }
 
-// noLeaderError returns the error for a partition that has had no leader for the request timeout.
-func (r *Router) noLeaderError(id uint32) error {
+// noLeaderError returns the error for a partition that has had no leader for the given time.
+func noLeaderError(id uint32, waited time.Duration) error {
 	if id == fsm.Meta {
-		return fmt.Errorf("%w: the meta group has had no leader that this node can reach for %v", ErrClusterDown, r.timeout)
+		return fmt.Errorf("%w: the meta group has had no leader that this node can reach for %v", ErrClusterDown, waited)
 	}
-	return fmt.Errorf("%w: partition %d has had no leader that this node can reach for %v", ErrClusterDown, id, r.timeout)
+	return fmt.Errorf("%w: partition %d has had no leader that this node can reach for %v", ErrClusterDown, id, waited)
 }
 
 // whileLeader returns a context for a call to a node, which ends when the partition has another

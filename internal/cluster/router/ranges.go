@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/placement"
@@ -57,7 +58,7 @@ func (r *Router) runPart(ctx context.Context, at op.Timestamp, o op.Op, how mode
 }
 
 func (r *Router) runTask(ctx context.Context, at op.Timestamp, o op.Op, how mode) op.Outcome {
-	q := request{r: r, at: at, how: how, ops: []op.Op{o}, out: make([]op.Outcome, 1)}
+	q := request{r: r, at: at, how: how, ops: []op.Op{o}, out: make([]op.Outcome, 1), began: time.Now()}
 	t := task{request: q, ctx: ctx, remaining: []int{0}}
 	t.run()
 	return q.out[0]

@@ -45,6 +45,8 @@ type request struct {
 	refusals map[int]error
 	// locked is set if a pessimistic lock has refused a write in the fast path, or in the last round of a task.
 	locked bool
+	// began is the start of the current pass.
+	began time.Time
 }
 
 // run runs operations and returns their outcomes.
@@ -98,7 +100,8 @@ func (r *Router) checkVersion(ops []op.Op) error {
 // pass runs the operations with the given indexes. At least one gets an outcome.
 func (q *request) pass(ctx context.Context, todo []int) {
 	q.reset(todo, ErrDeferred)
-	until := time.Now().Add(q.r.timeout)
+	q.began = time.Now()
+	until := q.began.Add(q.r.timeout)
 	first := todo[0]
 	switch out := &q.out[first]; {
 	case len(todo) == 1 && q.tryFastPath(ctx, until, q.ops[first:first+1], out):
@@ -106,7 +109,7 @@ func (q *request) pass(ctx context.Context, todo []int) {
 		out.Status = op.OK
 		q.send(ctx, time.Now().Add(max(time.Until(until), q.r.pace.Commit())), todo)
 	case len(todo) == 1 && !time.Now().Before(until): // The fast path used up the time, and the operation is in no log.
-		out.Err = q.r.TimeoutError(q.r.Routes().Find(q.ops[first]), partition.ErrNotLeader)
+		out.Err = q.r.TimeoutError(q.r.Routes().Find(q.ops[first]), q.began, partition.ErrNotLeader)
 	default:
 		q.send(ctx, until, todo)
 	}

@@ -173,7 +173,8 @@ func (r *Router) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait 
 
 // Now allocates n consecutive timestamps and returns the first. It retries until the timeout.
 func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	began := time.Now()
+	ctx, cancel := context.WithDeadline(ctx, began.Add(r.timeout))
 	defer cancel()
 	first, err := r.timestamps.Next(ctx, n)
 	var backoff Backoff
@@ -182,7 +183,7 @@ func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
 			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 				err = errors.New(noLeader)
 			}
-			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %s", ErrClusterDown, r.timeout, Cause(err))
+			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %s", ErrClusterDown, Waited(began), Cause(err))
 		}
 		first, err = r.timestamps.Next(ctx, n)
 	}

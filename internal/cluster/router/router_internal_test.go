@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/partition"
@@ -11,7 +12,10 @@ import (
 
 // A read that no quorum confirmed fails with ErrClusterDown and does not mention a write.
 func TestReadWithoutQuorum(t *testing.T) {
-	err := (&Router{timeout: time.Second}).TimeoutError(1, partition.ErrUncertain)
+	var err error
+	synctest.Test(t, func(*testing.T) {
+		err = new(Router).TimeoutError(1, time.Now().Add(-time.Second), partition.ErrUncertain)
+	})
 	if !errors.Is(err, ErrClusterDown) || !strings.HasSuffix(err.Error(), "partition 1 has had no leader that this node can reach for 1s") {
 		t.Errorf("it ends with %q", err)
 	}

@@ -140,7 +140,7 @@ func (t *task) giveUp() {
 	for _, i := range t.remaining {
 		id := routes.Find(t.ops[i])
 		if byPartition[id] == nil {
-			byPartition[id] = t.r.TimeoutError(id, t.cause)
+			byPartition[id] = t.r.TimeoutError(id, t.began, t.cause)
 		}
 		t.out[i].Err = byPartition[id]
 	}
@@ -148,20 +148,22 @@ func (t *task) giveUp() {
 
 const noLeader = "no leader is reachable from this node"
 
-// TimeoutError returns the error for an operation on a partition that is in no log at its deadline.
-func (r *Router) TimeoutError(id uint32, cause error) error {
+// TimeoutError returns the error for an operation on a partition that has waited since began, and is in no log at its
+// deadline.
+func (r *Router) TimeoutError(id uint32, began time.Time, cause error) error {
+	waited := Waited(began)
 	switch {
 	case cause == nil, cause == partition.ErrNotLeader && r.leadsWithLatches(id):
-		return fmt.Errorf("%w: the operation was not applied within %v"+Unchanged, ErrTryAgain, r.timeout)
+		return fmt.Errorf("%w: the operation was not applied within %v"+Unchanged, ErrTryAgain, waited)
 	case errors.Is(cause, ErrTryAgain):
 		return cause
 	case errors.Is(cause, partition.ErrNoTimestamp):
-		return fmt.Errorf("%w: partition %d did not respond within %v: the timestamp oracle is unavailable", ErrClusterDown, id, r.timeout)
+		return fmt.Errorf("%w: partition %d did not respond within %v: the timestamp oracle is unavailable", ErrClusterDown, id, waited)
 	// Only a read is uncertain here, when no quorum confirmed it. An uncertain write ends at once.
 	case errors.Is(cause, partition.ErrUncertain), errors.Is(cause, partition.ErrNotLeader):
-		return r.noLeaderError(id)
+		return noLeaderError(id, waited)
 	}
-	return fmt.Errorf("%w: partition %d did not respond within %v: %s", ErrClusterDown, id, r.timeout, Cause(cause))
+	return fmt.Errorf("%w: partition %d did not respond within %v: %s", ErrClusterDown, id, waited, Cause(cause))
 }
 
 // leadsWithLatches reports whether a write to a partition may be waiting for transactions on this node.

@@ -56,8 +56,8 @@ func (s *Shipper) Serve(h Handler) { s.serve.Store(&h) }
 // The status is op.Unsupported if body returns nil, and if the time has run out in a key queue. The
 // caller then waits with an op.KeyLatch, which has no time limit.
 func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Replica) (op.Result, error), body func() []byte) (op.Result, error) {
-	r := s.r
-	until := time.Now().Add(r.Timeout())
+	r, start := s.r, time.Now()
+	until := start.Add(r.Timeout())
 	var backoff router.Backoff
 	var atLeader time.Duration // total time of the attempts that a leader accepted
 	for {
@@ -92,7 +92,7 @@ func (s *Shipper) Run(ctx context.Context, key []byte, local func(*partition.Rep
 		if atLeader > r.Timeout()/2 && ctx.Err() == nil {
 			return op.Result{Status: op.Unsupported}, nil
 		}
-		return res, r.TimeoutError(id, err)
+		return res, r.TimeoutError(id, start, err)
 	}
 }
 

@@ -272,7 +272,7 @@ func (r *request) clusterDown(a *attempt) error {
 	case r.stalled.IsZero():
 		r.stalled = time.Now()
 	case time.Since(r.stalled) >= timeout:
-		return fmt.Errorf("%w: no timestamp from the timestamp oracle within %v", router.ErrClusterDown, timeout)
+		return fmt.Errorf("%w: no timestamp from the timestamp oracle within %v", router.ErrClusterDown, router.Waited(r.stalled))
 	}
 	return nil
 }
