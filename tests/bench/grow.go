@@ -22,7 +22,7 @@ const (
 // grows reports whether the target is the cluster of the part "scale" that has default settings.
 func (t *target) grows() bool { return t.group.part == report.Scale && t.group.setup.Splits }
 
-// grow keeps the targets that grow under load until they have chosen their layout, and then lets them rest.
+// grow keeps the targets that grow under load until they have chosen their layout.
 func (r *stageRun) grow(ctx context.Context) {
 	for _, t := range r.targets {
 		if !t.grows() || t.lost {
@@ -30,10 +30,18 @@ func (r *stageRun) grow(ctx context.Context) {
 		}
 		if err := r.growTarget(ctx, t); err != nil && ctx.Err() == nil {
 			r.lose(t, fmt.Errorf("grow under load: %w", err))
-		} else if r.options.rest > 0 {
-			r.say("%s: resting for %v", t.found.Name, r.options.rest)
-			clock.Pause(ctx, r.options.rest)
 		}
+	}
+}
+
+// awaitSpread lets a large cluster of the part "scale" rest. When every node first leads a partition, a few nodes still
+// hold most replicas.
+func (r *stageRun) awaitSpread(ctx context.Context) {
+	g := r.groups[0]
+	large := g.part == report.Scale && g.setup.Nodes == r.options.scaleNodes
+	if large && r.options.rest > 0 {
+		r.say("resting for %v", r.options.rest)
+		clock.Pause(ctx, r.options.rest)
 	}
 }
 

@@ -103,14 +103,14 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
 	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
 	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
-	fs.DurationVar(&o.rest, "rest", 0, "time without load between the end of --grow and the measurement of the grown cluster")
+	fs.DurationVar(&o.rest, "rest", 90*time.Second, "time without load in which the large clusters of the part scale spread their replicas")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
 	fs.IntVar(&o.manyKeys, "many-keys", 3_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the part cloud")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0 and --no-collection")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0, --rest 0 and --no-collection")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
@@ -173,7 +173,7 @@ func (o *options) convert(raw rawOptions) error {
 	if o.quick {
 		raw.seconds, o.rounds = 0.5, 1
 		o.sustain, o.noCollection = 2*time.Second, true
-		o.warmup, o.grow = 0, 0
+		o.warmup, o.grow, o.rest = 0, 0, 0
 	}
 	o.measure = time.Duration(raw.seconds * float64(time.Second))
 	var errs [6]error

@@ -61,6 +61,7 @@ func (b *bench) runStage(ctx context.Context, s stage) []*report.Report {
 	defer r.stop()
 	reports := r.setUp(ctx)
 	r.grow(ctx)
+	r.awaitSpread(ctx)
 	rows := r.jobs()
 	r.warmUp(ctx, slices.Concat(rows...))
 	r.runRounds(ctx, rows)
