@@ -19,4 +19,15 @@
 // Never record from another build than that release:
 //
 //	go test ./tests/compat/release -record /path/to/released/kahuna
+//
+// From 1.6.0, each release also has a Raft log in internal/state/fsm/testdata, with the results and the state
+// digest of every entry. TestReplayOfReleasedLogs in that package requires the same of the current build.
+// Record the log in an export of the release's commit, from the root of the repository:
+//
+//	src=$(mktemp -d)
+//	git archive COMMIT | tar -x -C "$src"
+//	go test -C "$src" ./internal/state/fsm -run TestRecordLog -record "$PWD/internal/state/fsm"
+//
+// To add a case, extend a script in replayrecord_test.go, and copy internal/state/fsm/replay*_test.go into the
+// export before the last step. Release 1.6.0 (commit 0f3db014) has no recorder, so it always needs that copy.
 package release
