@@ -404,6 +404,7 @@ func storage(c *Config) []Setting {
 				"work but keep more log and lengthen crash recovery."},
 		{Key: "disk-reserve-bytes", value: integer(&c.DiskReserveBytes, 0, 1024*gib),
 			Help: "Reject writes while the disk of data-dir has less free space than this. Reads and deletions " +
-				"continue. The node raises the reserve if the store needs more than half of it to flush and compact."},
+				"continue, and the node still forwards its clients' writes to other leaders while a majority of the replicas has room. " +
+				"The node raises the reserve if the store needs more than half of it to flush and compact."},
 	}
 }

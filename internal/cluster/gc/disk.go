@@ -44,11 +44,14 @@ const (
 	diskFull
 )
 
+// stillForwarding ends the message of each level that refuses writes.
+const stillForwarding = "; the node still forwards its clients' writes to other leaders while a majority of the replicas has room"
+
 var diskLevelMessages = [...]string{
 	diskOK:      "the disk has free space again; accepting writes",
-	diskLow:     "the disk is nearly full; refusing writes other than deletions until space is freed",
-	diskVeryLow: "the disk is nearly full; refusing writes and deletions until space is freed",
-	diskFull:    "the disk is full; refusing writes and replication until space is freed",
+	diskLow:     "the disk is nearly full; refusing writes other than deletions until space is freed" + stillForwarding,
+	diskVeryLow: "the disk is nearly full; refusing writes and deletions until space is freed" + stillForwarding,
+	diskFull:    "the disk is full; refusing writes and replication until space is freed" + stillForwarding,
 }
 
 // DiskConfig configures a Disk.
