@@ -22,6 +22,8 @@ COPY --from=build /out/passwd /out/group /etc/
 COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/THIRD-PARTY-NOTICES /out/ca-certificates.copyright /usr/share/doc/kahuna/
 COPY LICENSE /usr/share/doc/kahuna/
+# Messages cite pages of the manual.
+COPY docs /usr/share/doc/kahuna/docs
 COPY --from=build /out/kahuna /kahuna
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532

@@ -40,6 +40,7 @@ func TestInstallFromDeb(t *testing.T) {
 	expect(t, sh, "tar -xzf dist/*.tar.gz && kahuna_*/kahuna version", "kahuna "+version.Number+"\n")
 
 	checkNotices(t, sh, "cat kahuna_*/THIRD-PARTY-NOTICES")
+	checkManual(t, filepath.Join(sh.Dir, strings.TrimSpace(sh.Run("echo kahuna_*/"))))
 	t.Run("lintian", func(t *testing.T) {
 		optional(t, "lintian")
 		// The binary is static only without cgo, and hardening flags apply only with it.
@@ -53,6 +54,7 @@ func TestInstallFromDeb(t *testing.T) {
 	install, use, _ := strings.Cut(docrun.Blocks(t, page("install.md"), "From a deb", 1)[0], "sudo systemctl enable --now kahuna")
 	sh.Run("mkdir -p ROOT/var/lib/dpkg/{info,updates} && touch ROOT/var/lib/dpkg/status\n" + install)
 	checkNotices(t, sh, "gzip -dc ROOT/usr/share/doc/kahuna/THIRD-PARTY-NOTICES.gz")
+	checkManual(t, filepath.Join(system, "usr/share/doc/kahuna"))
 	expect(t, sh, "gzip -dc ROOT/usr/share/man/man1/kahuna.1.gz", `\-\-bootstrap\-expect`)
 	expect(t, sh, `. ROOT/usr/share/bash-completion/completions/kahuna
 		COMP_WORDS=(kahuna kv get k --as) COMP_CWORD=4; _kahuna; echo "${COMPREPLY[*]}"

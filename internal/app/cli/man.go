@@ -31,6 +31,9 @@ The settings of the systemd service.
 .TP
 .I /var/lib/kahuna
 The data directory of the systemd service.
+.TP
+.I /usr/share/doc/kahuna/docs
+The manual, whose pages some messages cite.
 .SH SEE ALSO
 .BR redis\-cli (1)
 `
