@@ -86,8 +86,9 @@ func noCommand(c *cli.Context) error {
 		return printVersion(newInvocation(c))
 	}
 	if c.Args().Present() {
-		return usage(fmt.Errorf("unknown command %q%s; see kahuna help", text.HideCredentials(c.Args().First()),
-			suggestCommand(c.Args().First(), c.App.Commands)))
+		name := c.Args().First()
+		return usage(fmt.Errorf("unknown command %q%s; see kahuna help%s", text.HideCredentials(name),
+			suggestCommand(name, c.App.Commands), suggestSend(name)))
 	}
 	return cli.ShowAppHelp(c)
 }

@@ -28,6 +28,10 @@ the grace period, before the lock expires. If kahuna lock is killed, the job is 
 On macOS, the job is only the command's process group, and on a terminal only the command.
 
 In the job, kahuna kv set --if-held and kahuna kv del --if-held write only while the locks are held.
+To fence other writes, such as HSET, see kahuna cli help LOCKASSERT.
+
+To elect a leader, run the same command with --wait on several machines: one runs, and the next takes over
+when it ends. kahuna locks shows who holds a lock, and kahuna cli LOCKBREAK NAME frees a stuck one.
 
 Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it could not be started;
 75 (or -E) held by another owner; 74 lock lost and command stopped; 69 no server reachable;

@@ -18,6 +18,8 @@ import (
 const sendDescription = `Sends one command of the Redis protocol, without retries, and prints its reply. After COMMAND, only the flags below are flags,
 and only with two dashes. Nothing after -- is a flag. SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and MONITOR print until interrupted.
 
+"kahuna cli help" lists the commands, and "kahuna cli help COMMAND [SUBCOMMAND]" prints the syntax of one. Neither needs a server.
+
 Exit codes: 0 any reply but an error, also nil; 64 invalid command line; 65 error reply; 69 no server reachable,
 nothing was changed; 74 outcome unknown; 77 permission denied.`
 
@@ -31,7 +33,8 @@ func sendFlags() []cli.Flag {
 }
 
 func sendCommand() *cli.Command {
-	command := clientCommand("cli", "COMMAND [ARGUMENT...]", "send any command and print its reply", sendFlags(), counted(1, math.MaxInt, send))
+	command := clientCommand("cli", "COMMAND [ARGUMENT...]", "send any command and print its reply; kahuna cli help lists the commands",
+		sendFlags(), counted(1, math.MaxInt, send))
 	command.Description = sendDescription
 	return command
 }
@@ -83,6 +86,9 @@ func checkSendable(args []string) error {
 // send retries only the connection. Even TRYAGAIN is no reason to repeat the command, because a script can return that
 // error after it has written.
 func send(c *invocation) error {
+	if strings.EqualFold(c.args[0], "help") {
+		return printCommandHelp(c, c.args[1:])
+	}
 	if err := checkSendable(c.args); err != nil {
 		return usage(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kahuna/internal/base/text"
 )
 
 const exampleColumns = 100
@@ -48,7 +50,7 @@ func FlagHelp() string {
 			if key := s.Key + FileSuffix; s.Secret() {
 				fmt.Fprintf(&b, "   --%s PATH  [$%s]\n", key, EnvName(key))
 			}
-			for _, line := range wrap(s.Help+" Default: "+s.shownDefault()+".", exampleColumns-7) {
+			for _, line := range text.Wrap(s.Help+" Default: "+s.shownDefault()+".", exampleColumns-7) {
 				fmt.Fprintf(&b, "       %s\n", line)
 			}
 		}
@@ -76,18 +78,4 @@ func (s Setting) shownDefault() string {
 		}
 	}
 	return text
-}
-
-// wrap breaks text into lines of at most columns bytes. It does not split words.
-func wrap(text string, columns int) []string {
-	var lines []string
-	for _, word := range strings.Fields(text) {
-		last := len(lines) - 1
-		if last >= 0 && len(lines[last])+1+len(word) <= columns {
-			lines[last] += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return lines
 }

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kahuna/internal/base/text"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the generated files instead of comparing them")
@@ -74,7 +76,7 @@ func example() []byte {
 				continue
 			}
 			b.WriteByte('\n')
-			for _, line := range wrap(s.Help+" Allowed: "+s.Allowed()+".", exampleColumns-2) {
+			for _, line := range text.Wrap(s.Help+" Allowed: "+s.Allowed()+".", exampleColumns-2) {
 				fmt.Fprintf(&b, "# %s\n", line)
 			}
 			fmt.Fprintf(&b, "#%s = %s\n", s.Key, defaultLiteral(s))

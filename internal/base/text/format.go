@@ -67,3 +67,17 @@ func ShellWord(s string) string {
 	}
 	return "'" + strings.ReplaceAll(Escape(s), "'", `'\''`) + "'"
 }
+
+// Wrap breaks text into lines of at most columns bytes. It does not break a word.
+func Wrap(text string, columns int) []string {
+	var lines []string
+	for _, word := range strings.Fields(text) {
+		last := len(lines) - 1
+		if last >= 0 && len(lines[last])+1+len(word) <= columns {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return lines
+}
