@@ -112,6 +112,19 @@ func (v *View) Put(n op.Name, rec mvcc.Record) (mvcc.Record, error) {
 	return rec, nil
 }
 
+// Amend replaces the value of the live version, if there is one, and keeps its timestamp and revision.
+// Unlike mvcc.Working, it does so for values of any size.
+func (v *View) Amend(n op.Name, value []byte) error {
+	r, err := v.enter(n)
+	if err != nil {
+		return err
+	}
+	if r.live(v.now) {
+		r.cur.Value = append([]byte{}, value...)
+	}
+	return nil
+}
+
 // PutExpiry changes the expiry of the live version.
 func (v *View) PutExpiry(n op.Name, at op.Timestamp) error {
 	r, err := v.enter(n)

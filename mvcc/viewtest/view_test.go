@@ -20,6 +20,22 @@ func put(t *testing.T, v *View, rec mvcc.Record) mvcc.Record {
 	return got
 }
 
+func TestAmend(t *testing.T) {
+	v := New()
+	put(t, v, mvcc.Record{Value: []byte("a")})
+	v.Begin(5)
+	if err := v.Amend(key, []byte("b")); err != nil {
+		t.Fatal(err)
+	}
+	if rec, _, _ := v.Get(key); string(rec.Value) != "b" || rec.TS != 1 || rec.Rev != 1 {
+		t.Errorf("after Amend: %+v", rec)
+	}
+	v.Undo()
+	if rec, _, _ := v.Get(key); string(rec.Value) != "a" {
+		t.Errorf("after Undo: %+v", rec)
+	}
+}
+
 func TestRevisionsAndExpiry(t *testing.T) {
 	v := New()
 	put(t, v, mvcc.Record{Value: []byte("a")})
