@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kahuna/internal/base/invariants"
 )
 
 // Root returns the directory of the kahuna module. It also works from the nested test modules.
@@ -30,9 +32,10 @@ func Root() (string, error) {
 
 // Build compiles the kahuna binary of the module at root into dir and returns its path. It omits debug
 // information, which slows the linker, and does not run git. Stack traces and profiles keep their symbols.
+// The binary runs its assertions, so benchmarks use GoBuild instead.
 func Build(root, dir string) (string, error) {
 	path := filepath.Join(dir, "kahuna")
-	return path, GoBuild(context.Background(), root, path, "-ldflags=-s", "-buildvcs=false")
+	return path, GoBuild(context.Background(), root, path, "-ldflags=-s "+invariants.LinkerFlag, "-buildvcs=false")
 }
 
 // Export extracts the sources of a git revision of the repository at root into dir.

@@ -157,7 +157,8 @@ func (c *Cluster) add(i int) error {
 
 const dirPrefix = "kahuna-cluster-nodes-"
 
-// Close kills all nodes and removes their network, disks and files.
+// Close kills all nodes and removes their network, disks and files. It fails if a node has ever violated an
+// invariant, because a fault that kills the node or allows it to exit would hide that.
 func (c *Cluster) Close() error {
 	c.thawAll()
 	for i := range c.nodes {
@@ -165,10 +166,11 @@ func (c *Cluster) Close() error {
 	}
 	c.Net.Close()
 	var errs []error
-	for _, n := range c.nodes {
+	for i, n := range c.nodes {
 		if n.log != nil {
 			n.log.close()
 		}
+		errs = append(errs, loggedViolation(c.LogFile(i)))
 		if n.disk != nil {
 			errs = append(errs, n.disk.Close())
 		}

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/tests/framework"
 )
 
@@ -97,12 +98,12 @@ func Build(ctx context.Context, root, dir, version string, more map[string]strin
 		return "", err
 	}
 	path := filepath.Join(dir, "kahuna"+version)
-	args := []string{"-overlay", overlay}
+	ldflags := invariants.LinkerFlag
 	if version != "" {
-		args = append(args, "-ldflags", "-X kahuna/internal/app/version.commit="+version+
-			" -X kahuna/version.commit="+version) // the path in older releases
+		ldflags += " -X kahuna/internal/app/version.commit=" + version +
+			" -X kahuna/version.commit=" + version // the path in older releases
 	}
-	return path, framework.GoBuild(ctx, root, path, args...)
+	return path, framework.GoBuild(ctx, root, path, "-overlay", overlay, "-ldflags", ldflags)
 }
 
 // writeOverlay writes the overlay files and returns the path of their index.
