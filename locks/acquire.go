@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -80,6 +81,9 @@ func expiryAfter(h *foundHold, o *op.LockAcquire) expiry {
 // reacquire handles a request by the owner of h.
 func (l *lock) reacquire(h *foundHold, requested *State, o *op.LockAcquire) (res op.Result, err error) {
 	e, sameMode := expiryAfter(h, o), l.Shared == requested.Shared
+	if invariants.Enabled {
+		l.assertNotShortened(h, e)
+	}
 	switch {
 	case sameMode && !o.Replace:
 		res, err = l.restartLease(h, e)

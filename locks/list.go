@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"kahuna/internal/base/codec"
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -80,6 +81,9 @@ func (l *lock) linked(owner []byte) (holder, error) {
 }
 
 func (l *lock) putHolder(h *holder) error {
+	if invariants.Enabled {
+		l.assertValidHolder(h)
+	}
 	_, err := l.v.Put(op.Holder(l.name, h.Owner), mvcc.Record{Type: op.TypeString, Value: h.encode()})
 	return err
 }
@@ -96,7 +100,13 @@ func (l *lock) relink(owner []byte, change func(*holder)) error {
 
 // pushBack adds a hold to the end of the list, which must not be empty.
 func (l *lock) pushBack(h Hold) error {
-	if err := l.relink(l.list.last, func(last *holder) { last.next = h.Owner }); err != nil {
+	link := func(last *holder) {
+		if invariants.Enabled {
+			l.assertFollows(&last.Hold.Hold, &h.Hold)
+		}
+		last.next = h.Owner
+	}
+	if err := l.relink(l.list.last, link); err != nil {
 		return err
 	}
 	added := holder{Hold: h, list: l.list.id, prev: l.list.last}

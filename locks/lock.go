@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -69,6 +70,11 @@ func loadHold(v mvcc.View, name, owner []byte) (lock, *foundHold, error) {
 
 // add adds the newest hold.
 func (l *lock) add(h op.Hold) error {
+	if invariants.Enabled {
+		for i := range l.Holds {
+			l.assertFollows(&l.Holds[i].Hold, &h)
+		}
+	}
 	if l.HasList() {
 		return l.pushBack(Hold{Hold: h})
 	}
@@ -78,6 +84,9 @@ func (l *lock) add(h op.Hold) error {
 
 // update stores a changed hold.
 func (l *lock) update(h *foundHold) error {
+	if invariants.Enabled {
+		l.assertRenewed(h)
+	}
 	if h.index < 0 {
 		return l.putHolder(&h.holder)
 	}
@@ -97,6 +106,9 @@ func (l *lock) remove(h *foundHold, cause op.EndCause) error {
 
 // save writes the lock's record, or deletes it if no holder is left.
 func (l *lock) save() error {
+	if invariants.Enabled {
+		l.assertValid()
+	}
 	annotator := l.annotator()
 	switch {
 	case l.Holders() > 0:

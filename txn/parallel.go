@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -39,6 +40,9 @@ func (p *Part) Apply(w mvcc.Writer, putIntents func(mvcc.Writer) (op.Result, err
 	if err != nil || !res.Done {
 		return res, err
 	}
+	if invariants.Enabled {
+		assertRecord(p.Txn, record)
+	}
 	w.Batch.Set(key, value)
 	res.Txn = record
 	return res, nil
@@ -76,6 +80,7 @@ func Decide(w mvcc.Writer, o *op.DecideTxn) (op.Result, error) {
 	if err != nil || state.Status != op.TxnStaging {
 		return op.Result{Found: found, Txn: &state}, err
 	}
+	from := state.Status
 	state.Status, state.At, state.Names = op.TxnCommitted, o.At, o.Names
 	if o.At == 0 {
 		state.Status = op.TxnAborted
@@ -83,5 +88,5 @@ func Decide(w mvcc.Writer, o *op.DecideTxn) (op.Result, error) {
 	if len(encode(&state)) > RecordBytesMax {
 		state.Names = op.UnlistedIntents()
 	}
-	return op.Result{Found: true, Txn: &state}, update(w, o.Primary, o.Txn, state)
+	return op.Result{Found: true, Txn: &state}, update(w, o.Primary, o.Txn, from, state)
 }

@@ -3,6 +3,7 @@ package txn
 import (
 	"bytes"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -33,12 +34,19 @@ func Decode(b []byte) (op.TxnState, error) {
 }
 
 func save(b mvcc.Batch, primary op.Name, id op.TxnID, state op.TxnState) {
+	if invariants.Enabled {
+		assertRecord(id, &state)
+	}
 	b.Set(storage.AppendRecord(nil, primary, id), encode(&state))
 }
 
-// update rewrites a record if the batch has room. A record may be much larger than the operation
-// that changes it.
-func update(w mvcc.Writer, primary op.Name, id op.TxnID, state op.TxnState) error {
+// update stores a decision if the batch has room. A record may be much larger than the operation
+// that changes it. from is the status of the stored record, or 0 if there is none.
+func update(w mvcc.Writer, primary op.Name, id op.TxnID, from op.TxnStatus, state op.TxnState) error {
+	if invariants.Enabled {
+		assertDecision(id, from, state.Status)
+		assertRecord(id, &state)
+	}
 	key, value := storage.AppendRecord(nil, primary, id), encode(&state)
 	if err := w.CheckRoom(len(key) + len(value) + mvcc.RowBytes); err != nil {
 		return err
@@ -62,8 +70,9 @@ func CommitRecord(w mvcc.Writer, now op.Timestamp, o *op.CommitRecord) (op.Resul
 	case !found || state.Status == op.TxnAborted || now > state.Deadline:
 		return op.Result{Status: op.Aborted}, nil
 	}
+	from := state.Status
 	state.Status, state.At = op.TxnCommitted, o.At
-	if err := update(w, o.Primary, o.Txn, state); err != nil {
+	if err := update(w, o.Primary, o.Txn, from, state); err != nil {
 		return op.Result{}, err
 	}
 	return op.Result{Done: true, TS: o.At}, nil
@@ -106,8 +115,9 @@ func Push(w mvcc.Writer, now op.Timestamp, o *op.PushTxn) (op.Result, error) {
 		return op.Result{}, err
 	}
 	if !found || o.Abort && !state.Status.Final() || state.Status == op.TxnPending && now > state.Deadline {
+		from := state.Status
 		state.Status, state.At = op.TxnAborted, 0
-		if err := update(w, o.Primary, o.Txn, state); err != nil {
+		if err := update(w, o.Primary, o.Txn, from, state); err != nil {
 			return op.Result{}, err
 		}
 	}

@@ -3,6 +3,7 @@ package leases
 import (
 	"bytes"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/locks"
@@ -17,6 +18,9 @@ func attach(v mvcc.View, o *op.LeaseAttach) (op.Result, error) {
 			res.Status = op.LeaseEnded
 		}
 		return res, err
+	}
+	if invariants.Enabled {
+		l.assertUnsealed()
 	}
 	entry := o.ID.Attachment(o.Name)
 	_, listed, err := v.Get(entry)

@@ -8,19 +8,22 @@
 //
 // Invariants:
 //
-//  1. Every key or hold that has a lease's ID has an attachment, except for an interim hold (see
-//     op.LockAcquire), which also has a time limit. Both are written in one transaction.
+//  1. Every key or hold that has a lease's ID has an attachment. Both are written in one transaction.
 //  2. A sealed lease is never renewed, and no name becomes attached to it.
 //  3. The transaction that deletes a lease's record also deletes its attachments and releases the
 //     names that have its ID.
 //  4. A renewal that keeps the length and the binding amends the record, so it leaves no history and
 //     does not conflict with a transaction that attaches a name.
 //  5. A renewal on behalf of a connection changes nothing once the lease is bound to another.
+//
+// Logs up to cluster version 5 can contain interim holds (see op.LockAcquire). Such a hold is exempt
+// from invariant 1, because its own time limit ends it.
 package leases
 
 import (
 	"fmt"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -64,6 +67,8 @@ type lease struct {
 	op.LeaseState
 	v    mvcc.View
 	name op.Name
+	// loaded is the state that load has read. It is zero for a new lease, and if assertions are off.
+	loaded op.LeaseState
 }
 
 // load reads a lease. The result has Found if the record exists, and Done if the caller may use the
@@ -77,6 +82,9 @@ func load(v mvcc.View, id op.LeaseID, caller *op.Caller) (l lease, res op.Result
 	if l.LeaseState, err = op.DecodeLease(rec.Value); err != nil {
 		return l, res, fmt.Errorf("%w: lease %d", mvcc.ErrDamaged, id)
 	}
+	if invariants.Enabled {
+		l.loaded = l.LeaseState
+	}
 	if !caller.MayUse(&l.LeaseState) {
 		return l, op.Result{Status: op.LeaseDenied}, nil
 	}
@@ -89,12 +97,19 @@ func (l *lease) encode() []byte {
 
 // put writes a new version of the record.
 func (l *lease) put() error {
+	if invariants.Enabled {
+		l.assertTransition()
+	}
 	_, err := l.v.Put(l.name, mvcc.Record{Type: op.TypeString, Value: l.encode()})
 	return err
 }
 
 // amend changes the record without a new version. A transaction's working set cannot do that.
 func (l *lease) amend() error {
+	if invariants.Enabled {
+		l.assertTransition()
+		l.assertAmendable()
+	}
 	if v, ok := l.v.(interface{ Amend(op.Name, []byte) error }); ok {
 		return v.Amend(l.name, l.encode())
 	}
@@ -105,7 +120,8 @@ func grant(v mvcc.View, o *op.LeaseGrant) (op.Result, error) {
 	if o.ID == 0 || o.TTLMilli <= 0 {
 		return op.Result{Status: op.BadSettings}, nil
 	}
-	l := lease{op.LeaseState{User: o.User, TTLMilli: o.TTLMilli, SlackMilli: o.SlackMilli, Renewed: v.Now()}, v, o.ID.Name()}
+	l := lease{v: v, name: o.ID.Name()}
+	l.LeaseState = op.LeaseState{User: o.User, TTLMilli: o.TTLMilli, SlackMilli: o.SlackMilli, Renewed: v.Now()}
 	return op.Result{Done: true, Int: int64(o.ID)}, l.put()
 }
 

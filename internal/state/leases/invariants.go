@@ -1,0 +1,27 @@
+package leases
+
+import "kahuna/internal/base/invariants"
+
+// The numbers refer to the package comment. Invariants 1 and 3 span partitions, so no operation can assert them.
+
+// assertUnsealed asserts invariant 2 for a lease that is about to change or to get an attachment.
+func (l *lease) assertUnsealed() {
+	if l.loaded.Sealed {
+		invariants.Failf("sealed lease %q must not change or get attachments: %+v becomes %+v", l.name.Key, l.loaded, l.LeaseState)
+	}
+}
+
+// assertTransition asserts invariant 2, and that a lease never returns to an earlier binding, on which invariant 5 relies.
+func (l *lease) assertTransition() {
+	l.assertUnsealed()
+	if l.Binding < l.loaded.Binding {
+		invariants.Failf("the binding of lease %q must not decrease: %d follows %d", l.name.Key, l.Binding, l.loaded.Binding)
+	}
+}
+
+// assertAmendable asserts the limit of invariant 4: transactions and incremental backups notice only new versions.
+func (l *lease) assertAmendable() {
+	if l.TTLMilli != l.loaded.TTLMilli || l.Binding != l.loaded.Binding || l.Sealed {
+		invariants.Failf("a new length, binding or seal of lease %q must make a version: %+v becomes %+v", l.name.Key, l.loaded, l.LeaseState)
+	}
+}

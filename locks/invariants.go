@@ -1,0 +1,52 @@
+package locks
+
+import (
+	"bytes"
+
+	"kahuna/internal/base/invariants"
+	"kahuna/internal/op"
+)
+
+// The numbers refer to the package comment. The assertions see only the holders that an operation has read.
+
+// assertValid asserts invariants 1 and 2 for a state that is about to be stored.
+func (l *lock) assertValid() {
+	if l.Holders() != 0 && !l.valid() {
+		invariants.Failf("lock %q must have valid holds, in token order and within its permits: %+v", l.name, l.State)
+	}
+}
+
+// assertValidHolder asserts that later operations will accept a holder record.
+func (l *lock) assertValidHolder(h *holder) {
+	if !h.valid() || h.list != l.list.id {
+		invariants.Failf("a holder of lock %q must be valid and belong to list %d: %+v", l.name, l.list.id, *h)
+	}
+}
+
+// assertFollows asserts invariants 1 and 2 for a hold that is added after an older one.
+func (l *lock) assertFollows(older, added *op.Hold) {
+	if bytes.Equal(older.Owner, added.Owner) {
+		invariants.Failf("no owner may hold lock %q twice: owner %q", l.name, added.Owner)
+	}
+	if added.Token < older.Token {
+		invariants.Failf("the tokens of lock %q must not decrease: %d follows %d", l.name, added.Token, older.Token)
+	}
+}
+
+// assertRenewed asserts invariant 3 for a changed hold that is about to be stored.
+func (l *lock) assertRenewed(h *foundHold) {
+	if h.Granted != l.v.Now() || h.Started != 0 {
+		invariants.Failf("a renewal of lock %q at %d must begin a new lease: %+v", l.name, l.v.Now(), h.Hold)
+	}
+	if h.index >= 0 && h.Token != l.Holds[h.index].Token {
+		invariants.Failf("a renewal of lock %q must keep the token %d: %+v", l.name, l.Holds[h.index].Token, h.Hold)
+	}
+}
+
+// assertNotShortened asserts invariant 4 for the expiry that a hold gets when its owner acquires again.
+func (l *lock) assertNotShortened(h *foundHold, e expiry) {
+	attached := e.lease != 0 && e.ttlMilli == 0
+	if !attached && e.ttlMilli < h.TTLMilli {
+		invariants.Failf("acquiring lock %q again must not shorten the lease: %d ms after %d ms", l.name, e.ttlMilli, h.TTLMilli)
+	}
+}
