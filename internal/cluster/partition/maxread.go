@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/notify"
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 )
 
@@ -66,6 +67,9 @@ func (f *maxReadTimestamp) admit(ticket entryTicket, first op.Timestamp, n int) 
 	if first <= max(e.lowerBound, f.last) || e.request == voidRequest {
 		e.request = f.requests.Add(1)
 		return false
+	}
+	if invariants.Enabled {
+		f.assertAdmissible(ticket, first)
 	}
 	e.lowerBound, e.admitted = first-1, true
 	f.last = first + op.Timestamp(n) - 1
@@ -133,6 +137,9 @@ func (f *maxReadTimestamp) raise(ctx context.Context, at op.Timestamp) error {
 		if timedOut {
 			f.overtake(at)
 		}
+	}
+	if invariants.Enabled {
+		f.assertComplete(at)
 	}
 	f.complete.Store(max(f.complete.Load(), uint64(at)))
 	return nil

@@ -180,12 +180,13 @@ func TestWriteSet(t *testing.T) {
 func TestReadVoidsOnlyTheRequestsThatItWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f maxReadTimestamp
-		waiting, admitted, unrelated := f.register(writeSet{all: true}), f.register(writeSet{all: true}), f.register(writeSet{})
-		f.admit(admitted, 10, 1)
+		admitted, waiting, unrelated := f.register(writeSet{all: true}), f.register(writeSet{all: true}), f.register(writeSet{})
 		ended := make(chan error, 1)
 		go func() { ended <- f.awaitWrites(t.Context(), f.arrive(), getsOf("k")) }()
+		synctest.Wait() // The read starts its timer only for an entry without timestamps.
+		f.admit(admitted, 10, 1)
 		time.Sleep(2 * overtakeAfter)
-		if len(ended) > 0 || f.admit(waiting, 11, 1) || !f.admit(unrelated, 12, 1) {
+		if len(ended) > 0 || f.admit(waiting, 11, 1) || !f.admit(waiting, 12, 1) || !f.admit(unrelated, 13, 1) {
 			t.Errorf("read ended: %v, entries: %+v", len(ended) > 0, f.inFlight)
 		}
 		f.end(admitted)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
@@ -108,6 +109,9 @@ func (t *Latches) join(keys [][]byte) *latch {
 	for _, key := range keys {
 		if q := t.queueOf(key); len(q.latches) == 0 || q.latches[len(q.latches)-1] != u {
 			q.latches, u.queues = append(q.latches, u), append(u.queues, q)
+			if invariants.Enabled {
+				q.assertOrderAt(len(q.latches) - 1)
+			}
 		}
 	}
 	t.grant(u)
@@ -118,6 +122,11 @@ func (t *Latches) join(keys [][]byte) *latch {
 func (t *Latches) grant(u *latch) {
 	if u.held || slices.ContainsFunc(u.queues, func(q *keyQueue) bool { return q.latches[0] != u }) {
 		return
+	}
+	if invariants.Enabled {
+		for _, q := range u.queues {
+			t.assertExclusive(u, q)
+		}
 	}
 	u.held = true
 	close(u.granted)
@@ -148,6 +157,9 @@ func (t *Latches) leave(u *latch) {
 }
 
 func (t *Latches) dropIfIdle(q *keyQueue) {
+	if invariants.Enabled {
+		t.assertCounts(q)
+	}
 	if len(q.latches) == 0 && q.inFlight == 0 && t.keys[q.key] == q {
 		delete(t.keys, q.key)
 		t.inUse.Add(-1)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -174,6 +175,9 @@ func (u *Latch) Submit(o *op.Effects, records []mvcc.Record) (*proposal.Pending,
 	for i := range records {
 		n := o.Writes[i].Name
 		q := t.keys[string(n.Key)]
+		if invariants.Enabled {
+			t.assertExclusive(u.latch, q)
+		}
 		if q.written == nil {
 			q.written = map[subName]*inFlightWrite{}
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -164,6 +165,9 @@ func (a *PessimisticLocks) begin(o *op.PessimisticLock) (*pessimisticWaiter, op.
 	w := &pessimisticWaiter{o: o, done: make(chan op.Result, 1)}
 	at, _ := slices.BinarySearchFunc(a.waiting, o.Txn, func(w *pessimisticWaiter, id op.TxnID) int { return cmp.Compare(w.o.Txn, id) })
 	a.waiting = slices.Insert(a.waiting, at, w)
+	if invariants.Enabled {
+		a.assertOrderAt(at)
+	}
 	return w, op.Result{}
 }
 
@@ -196,6 +200,9 @@ func (a *PessimisticLocks) take(o *op.PessimisticLock) (res op.Result, ended boo
 		return res, false
 	}
 	for _, other := range conflicts {
+		if invariants.Enabled {
+			x.assertMayWound(other)
+		}
 		other.wounded, other.lost = true, a.lockedBy(other, o.Names)
 		a.drop(other)
 	}
@@ -231,6 +238,9 @@ func (a *PessimisticLocks) release(id op.TxnID) {
 }
 
 func (a *PessimisticLocks) grant(x *lockHolder, o *op.PessimisticLock) {
+	if invariants.Enabled {
+		a.assertGrantable(x, o)
+	}
 	for _, n := range o.Names {
 		key := lockKey(n)
 		if a.names[key] == nil && len(a.names) < pessimisticLocksMax {
@@ -311,6 +321,9 @@ func (a *PessimisticLocks) extend(x *lockHolder, o *op.PessimisticLock) {
 
 // drop releases all locks of a holder.
 func (a *PessimisticLocks) drop(x *lockHolder) {
+	if invariants.Enabled {
+		a.assertOwnsNames(x)
+	}
 	for _, key := range x.names {
 		delete(a.names, key)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 )
@@ -139,6 +140,9 @@ func (t *Latches) writeLatch(queues []*keyQueue) *latch {
 			i = len(q.latches)
 		}
 		q.latches = slices.Insert(q.latches, i, u)
+		if invariants.Enabled {
+			q.assertOrderAt(i)
+		}
 	}
 	return u
 }
