@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/rs/zerolog"
 	"github.com/urfave/cli/v2"
@@ -54,6 +55,7 @@ type invocation struct {
 	program
 	ctx        context.Context
 	args, rest []string // the arguments before and after --
+	files      sync.Map // the contents that readOnce has read, by path
 }
 
 // newInvocation returns the invocation for parsed flags, without arguments.

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"math/big"
 	"net"
@@ -79,9 +80,23 @@ func TestPingFindsItsServerByTLS(t *testing.T) {
 	if code, out, log := command(env(cert, key), "ping"); code != 0 || out != "PONG\n" {
 		t.Errorf("exit %d, printed %q, logged %q", code, out, log)
 	}
-	nested := append(env(cert, key), "KAHUNA_ADDR="+l.Addr().String()) // as under kahuna lock
+	nested := append(env(cert, key), "KAHUNA_ADDR="+l.Addr().String(), "KAHUNA_LOCK_TOKEN=1")
 	if code, _, log := command(nested, "ping", "--config", os.DevNull); code != 0 {
 		t.Errorf("with --config and its server's address: exit %d, logged %q", code, log)
+	}
+	settings, pipe, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer settings.Close()
+	fmt.Fprintf(pipe, "listen-tls = true\ntls-cert-file = %q\ntls-key-file = %q\n", cert, key)
+	pipe.Close()
+	piped := []string{"KAHUNA_LISTEN=" + l.Addr().String(), "KAHUNA_ADDR=" + l.Addr().String(), "KAHUNA_LEASE_ID=1"}
+	if code, _, log := command(piped, "ping", "--config", fmt.Sprint("/dev/fd/", settings.Fd())); code != 0 {
+		t.Errorf("with --config from a pipe: exit %d, logged %q", code, log)
+	}
+	if code, _, _ := command(nested, "ping", "--config", os.DevNull, "--addr", l.Addr().String(), "--timeout", "300ms"); code == 0 {
+		t.Error("--config turned on TLS for the address of --addr")
 	}
 	other, otherKey := certificate(t)
 	if code, _, log := command(env(other, otherKey), "ping"); code != exit.Unavailable || !strings.Contains(log, "another certificate") {

@@ -77,7 +77,7 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	if err != nil {
 		return o, usage(err)
 	}
-	if len(o.Addrs) > 0 && !c.configHasAddress(o.Addrs) {
+	if len(o.Addrs) > 0 && !c.inheritsOwnAddress(o.Addrs) {
 		return o, nil
 	}
 	own, err := c.ownServer()
@@ -94,9 +94,10 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	return o, nil
 }
 
-// configHasAddress reports whether addrs is only the server of --config. kahuna lock passes that address on to its command.
-func (c *invocation) configHasAddress(addrs []string) bool {
-	if !c.IsSet("config") {
+// inheritsOwnAddress reports whether kahuna lock or kahuna lease has passed on addrs, and that is the server of --config.
+func (c *invocation) inheritsOwnAddress(addrs []string) bool {
+	nested := c.getenv("KAHUNA_LOCK_TOKEN") != "" || c.getenv("KAHUNA_LEASE_ID") != ""
+	if !nested || c.IsSet("addr") || !c.IsSet("config") {
 		return false
 	}
 	own, err := c.ownServer()
@@ -249,7 +250,19 @@ func (c *invocation) ownServer(more ...string) (*config.Config, error) {
 	})
 	flag := func(key string) (string, bool) { return c.String(key), slices.Contains(keys, key) && c.IsSet(key) }
 	otherSecret := func(s config.Setting) bool { return s.Secret() && !slices.Contains(keys, s.Key) }
-	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: os.ReadFile, Partial: true, Ignore: otherSecret})
+	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: c.readOnce, Partial: true, Ignore: otherSecret})
+}
+
+// readOnce returns what its first successful call has read from a file, which may be a pipe.
+func (c *invocation) readOnce(path string) ([]byte, error) {
+	if content, ok := c.files.Load(path); ok {
+		return content.([]byte), nil
+	}
+	content, err := os.ReadFile(path)
+	if err == nil {
+		c.files.Store(path, content)
+	}
+	return content, err
 }
 
 // ownTLS returns the TLS configuration for reaching the server with the settings own, as a health
