@@ -16,6 +16,7 @@ type replyTimes struct{ usual, longest time.Duration }
 type estimate struct {
 	done       chan struct{} // closed when the other fields are set
 	times      *replyTimes   // nil if the server gave none
+	took       time.Duration // for the connection and the answer
 	replied    bool          // the server serves new connections, but may be of an earlier release
 	unanswered bool          // the server neither replied nor refused the connection
 }
@@ -45,7 +46,9 @@ func (s *estimator) run(e *estimate) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), max(estimateTimeout, c.o.DialTimeout))
 	defer cancel()
+	began := time.Now()
 	r, err := c.Do(ctx, "HELLO", "2", "REPLYTIME")
+	e.took = time.Since(began)
 	e.replied = err == nil || serverErrorHas(err, "HELLO option")
 	e.unanswered = err != nil && endOf(ctx) != nil
 	if r.Field("longest-reply-ms") != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -186,6 +187,27 @@ func TestRequestsOutlastAStalledServer(t *testing.T) {
 			if err := perform(t.Context(), p, "lease", time.Second); err != nil {
 				t.Errorf("%s: %v", command, err)
 			}
+		})
+	}
+}
+
+func TestReleaseKeepsItsConnectionIfNewOnesAreSlow(t *testing.T) {
+	for _, connecting := range []time.Duration{1200 * time.Millisecond, time.Minute} {
+		bubble(t, func(t *testing.T, f *fake) {
+			o := f.options()
+			o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if time.Since(f.began) > 0 && !sleep(ctx, connecting) {
+					return nil, ctx.Err()
+				}
+				return f.options().Dial(ctx, network, addr)
+			}
+			p := NewPool(o)
+			f.serveEstimates(fastHello, "UNLOCK", func() { f.stall(5 * time.Second) })
+			if err := perform(t.Context(), p, "TTL", 0); err != nil || len(f.called("UNLOCK")) != 1 {
+				t.Errorf("connections take %v: error %v after %q", connecting, err, f.called("UNLOCK"))
+			}
+			p.Close()
+			time.Sleep(time.Minute) // A question outlasts the pool.
 		})
 	}
 }

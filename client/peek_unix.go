@@ -23,7 +23,7 @@ func readable(nc net.Conn) (arrived bool) {
 	}
 	err = raw.Control(func(fd uintptr) { // Unlike Read, it ignores the deadline of the last exchange.
 		var b [1]byte
-		_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK)
+		_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT) // Options.Dial may return a blocking socket.
 		arrived = err != syscall.EAGAIN
 	})
 	return arrived || err != nil

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http/httptest"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -49,5 +50,30 @@ func TestClosedConnectionIsNotTrusted(t *testing.T) {
 		if err := c.probe(ctx); !Unchanged(err) {
 			t.Errorf("the probe of a closed connection returned %v", err)
 		}
+	}
+}
+
+func TestPeekDoesNotWaitOnABlockingSocket(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	raw, err := c.(*net.TCPConn).SyscallConn()
+	if err == nil {
+		raw.Control(func(fd uintptr) { err = syscall.SetNonblock(int(fd), false) })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	reset := time.AfterFunc(time.Minute, func() { l.Close() })
+	defer reset.Stop()
+	if readable(c) {
+		t.Error("the peek waited until the server reset the connection")
 	}
 }

@@ -12,6 +12,8 @@ export const CHECK_LEAD_MS = 250;
 /** When the first attempt of a request is repeated on a fast cluster. */
 export const REPEAT_LOCK_MS = 3000;
 export const REPEAT_RELEASE_MS = 1000;
+/** In bytes per millisecond. The estimates do not cover a request that is still on its way. */
+export const SLOW_UPLOAD = 10;
 /** The longest usual time at which a repetition causes no backlog. */
 const FAST_CLUSTER_MS = 3000;
 

@@ -267,8 +267,12 @@ export class Pool {
 
   /** @returns {number} */
   get probeTimeoutMs() {
-    const hasOther = this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
-    return hasOther ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+    return this.hasOtherAddress ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+  }
+
+  /** @returns {boolean} */
+  get hasOtherAddress() {
+    return this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
   }
 
   /**

@@ -4,7 +4,7 @@ import { now } from "./clock.js";
 import { isReply, OverdueError } from "./connection.js";
 import { CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Lifetime, onTimeout, sleep } from "./lifetime.js";
-import { CHECK_INTERVAL_MS, CHECK_LEAD_MS, limitMs, REPEAT_LOCK_MS } from "./patience.js";
+import { CHECK_INTERVAL_MS, CHECK_LEAD_MS, limitMs, REPEAT_LOCK_MS, SLOW_UPLOAD } from "./patience.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS } from "./pool.js";
 
 /** @typedef {import("./connection.js").Arg} Arg */
@@ -235,6 +235,7 @@ export class Request {
     let { deadline = reachBy, extensionMs = 0 } = limits;
     let replyMs = effect === "write" ? TRANSACTION_TIMEOUT_MS : limits.replyMs;
     const sizeMs = transferMs([...args, ...newestOption]);
+    const uploadMs = sizeMs / MS_PER_BYTE / SLOW_UPLOAD;
     const attemptMs = (limits.attemptMs ?? CALL_TIMEOUT_MS) + sizeMs;
     const watches = wait?.[0] === "BLOCK";
     let slackMs = watches ? WATCH_SLACK_MS : LOCK_SLACK_MS;
@@ -253,7 +254,7 @@ export class Request {
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
       if (wait && !blocks) repeatMs = undefined; // the deadline may leave no time for another attempt
       const mostMs = replyMs ?? slackMs;
-      const leastMs = effect === "read" ? mostMs : CALL_TIMEOUT_MS; // a large reply may be on its way
+      const leastMs = effect === "read" ? mostMs : CALL_TIMEOUT_MS + uploadMs; // a large reply may be on its way
       const patience = replyMs || repeatMs ? { mostMs, leastMs, repeatMs, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
       const [reply] = await this.attempt([command], effect, timeoutMs, signal, { patience });
       if (!(reply instanceof KahunaError)) return reply;
@@ -497,9 +498,15 @@ export class Request {
    */
   async #awaitLimit(patience, silentSince, signal) {
     for (let last = false; !last && !signal.aborted; ) {
+      const asked = now();
       const { alive, times } = await this.#checkServer(signal);
-      if (!alive) return;
-      const limit = limitMs(patience, times);
+      if (!alive) {
+        // If the only server fails a check, this connection is the best chance of a reply.
+        if (!this.#pool.hasOtherAddress) await sleep(silentSince + CALL_TIMEOUT_MS - now(), signal);
+        return;
+      }
+      const repetitionMayNotConnect = now() - asked > (patience.repeatMs ?? Infinity) - CHECK_LEAD_MS;
+      const limit = limitMs(patience, repetitionMayNotConnect ? undefined : times);
       // The call has its own timer for the longest time, which allows for a blocked event loop.
       const leftMs = limit < limitMs(patience) ? Math.max(silentSince + limit - now(), CHECK_LEAD_MS) : Infinity;
       last = leftMs <= 2 * CHECK_LEAD_MS;

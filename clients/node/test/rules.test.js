@@ -780,6 +780,24 @@ simulated("no estimate ends the transfer of a large value", async (client, serve
   await client.get("a");
 });
 
+simulated("no estimate ends a slow upload", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  server.delaysMs = { "KSET a": 25_000 };
+  await client.set("a", "x".repeat(500_000));
+});
+
+simulated("a release keeps its connection if new ones are slow", async (_, server) => {
+  server.on("HELLO", FAST_HELLO);
+  for (const checkMs of [1200, 60_000]) {
+    const client = new Client("first:1");
+    server.calls = [];
+    server.delaysMs = { "UNLOCK a": 5000, "HELLO 2": checkMs };
+    await perform("ttl", client, 0);
+    await client.close();
+    assert.equal(server.received("UNLOCK").length, 1);
+  }
+});
+
 simulated("timely replies need no estimate", async (client, server) => {
   server.on("LOCK", null, 3);
   await perform("lease", client);

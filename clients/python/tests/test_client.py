@@ -77,6 +77,22 @@ class Threads(unittest.TestCase):
         self.assertRaises(kahuna.LostError, self.client.transaction, work)
         self.assertEqual(self.client.transaction(lambda tx: tx.call("ZCOUNT", self.name, float("-inf"), 1.5)), 1)
 
+    def test_signal_handler_may_write_during_a_transaction(self):
+        def drain(number, frame):
+            self.client.set(self.name, "draining")
+
+        def work(tx):
+            if tx.get(self.name).text == "running":
+                signal.raise_signal(signal.SIGUSR1)
+                tx.set(self.name, "busy")
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
+        for handler in (drain, lambda *_: drain(0, None)):
+            signal.signal(signal.SIGUSR1, handler)
+            self.client.set(self.name, "running")
+            self.client.transaction(work)
+            self.assertEqual(self.client.get(self.name).text, "draining")
+
     def test_function_repeats_no_write(self):
         client, stock, hold = self.client, self.name, self.lock.acquire()
         missing, other, invoices = stock + "missing", stock + "other", stock + "invoices"

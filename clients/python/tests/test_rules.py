@@ -990,6 +990,22 @@ class Timeouts(unittest.TestCase):
         await client.get("a")
 
     @simulated
+    async def test_no_estimate_ends_a_slow_upload(self, client: Client, server: Server) -> None:
+        server.on("HELLO", FAST_HELLO)
+        server.delays = {"KSET a": 25}
+        await client.set("a", "x" * 500_000)
+
+    @simulated
+    async def test_a_release_keeps_its_connection_if_new_ones_are_slow(self, _: Client, server: Server) -> None:
+        server.on("HELLO", FAST_HELLO)
+        for check in (1.2, 60):
+            server.calls.clear()
+            server.delays = {"UNLOCK a": 5, "HELLO 2": check}
+            async with Client("first:1") as client:
+                await perform("ttl", client, 0)
+            self.assertEqual(len(server.received("UNLOCK")), 1)
+
+    @simulated
     async def test_timely_replies_need_no_estimate(self, client: Client, server: Server) -> None:
         server.on("LOCK", None, 3)
         await perform("lease", client, None)

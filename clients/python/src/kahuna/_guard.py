@@ -6,10 +6,13 @@ attempt conflict. Each further attempt would do the same.
 
 import asyncio
 import contextlib
+import inspect
 import itertools
+import sys
 import threading
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
+from types import FrameType
 
 from ._pool import Pool
 from ._request import Arg, Effect, Request, decode, encode
@@ -26,6 +29,20 @@ def _caller() -> object:
         return threading.get_ident(), asyncio.current_task()
     except RuntimeError:
         return threading.get_ident()
+
+
+def _in_signal_handler() -> bool:
+    """Report whether a function on the stack has got its caller's frame as an argument, as a signal handler does."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and frame.f_back is not None:
+        names, rest, _, values = inspect.getargvalues(frame)
+        arguments = [values.get(name) for name in names]
+        if rest is not None and isinstance(values.get(rest), tuple):
+            arguments += values[rest]
+        frame = frame.f_back
+        if id(frame) in map(id, arguments):
+            return True
+    return False
 
 
 def _concerns_locks(command: _Command) -> bool:
@@ -168,7 +185,9 @@ def _enclosing(pool: Pool) -> list[Guard]:
 
 async def conflicting_keys(guards: list[Guard], args: Sequence[Arg]) -> list[bytes]:
     """Return the keys that a command must not write, because the transactions around it have used them."""
-    return [key for guard in guards for key in await guard._conflicts(tuple(map(encode, args)))]
+    keys = [key for guard in guards for key in await guard._conflicts(tuple(map(encode, args)))]
+    # A signal handler runs in the function's thread, but no attempt repeats it.
+    return [] if keys and _in_signal_handler() else keys
 
 
 def refusal(key: bytes) -> RuntimeError:

@@ -13,6 +13,7 @@ CHECK_LEAD = 0.25  # the time after the last check for a reply that is already o
 # When the first attempt of a request is repeated on a fast cluster.
 REPEAT_LOCK = 3.0
 REPEAT_RELEASE = 1.0
+SLOW_UPLOAD = 10_000  # bytes per second; the estimates do not cover a request that is still on its way
 _FAST_CLUSTER = 3.0  # the longest usual time at which a repetition causes no backlog
 
 

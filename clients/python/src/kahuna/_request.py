@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
 from ._lifetime import Lifetime
-from ._patience import CHECK_INTERVAL, CHECK_LEAD, REPEAT_LOCK, REPEAT_RELEASE, Patience, ReplyTimes
+from ._patience import CHECK_INTERVAL, CHECK_LEAD, REPEAT_LOCK, REPEAT_RELEASE, SLOW_UPLOAD, Patience, ReplyTimes
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
 from .errors import CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
@@ -237,7 +237,8 @@ class Request:
             patience = None
             if reply_timeout is not None or repeat is not None:
                 most = reply_timeout or slack
-                least = most if effect is Effect.READ else CALL_TIMEOUT  # a large reply may be on its way
+                upload = sum(map(len, command)) / SLOW_UPLOAD
+                least = most if effect is Effect.READ else CALL_TIMEOUT + upload  # a large reply may be on its way
                 patience = Patience(most, block + transfer, least, repeat)
             (reply,) = await self.attempt([sent], effect, timeout, patience=patience)
             if not isinstance(reply, KahunaError):
@@ -445,14 +446,19 @@ class Request:
         pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + CHECK_INTERVAL)
         with contextlib.suppress(OverdueError):
             return await link.connection.call(commands, pause, replies)
+        # If the only server fails a check, this connection is the best chance of a reply.
+        earliest = self.sent if self.pool.has_other_address else min(self.sent + CALL_TIMEOUT, latest)
         last = False
         while not last:
             silent_since = max(self.sent, link.connection.received)
+            asked = _clock.now()
             alive, times = await self._check_server()
+            if patience.repeat is not None and _clock.now() - asked > patience.repeat - CHECK_LEAD:
+                times = None  # a repetition might not connect in time
             due = min(silent_since + patience.limit(times), latest)
-            left = max(due - _clock.now(), CHECK_LEAD) if alive else 0
+            left = max(due - _clock.now(), CHECK_LEAD) if alive else max(earliest - _clock.now(), 0)
             pause = min(left - CHECK_LEAD, CHECK_INTERVAL)
-            last = left <= 2 * CHECK_LEAD
+            last = not alive or left <= 2 * CHECK_LEAD
             if not last and _clock.now() + pause + PROBE_TIMEOUT > latest:  # another check could take too long
                 last = True
                 left = latest - _clock.now()
