@@ -43,9 +43,7 @@ type Tx struct {
 
 // Begin starts an interactive transaction.
 func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
-	if o.Timeout == 0 {
-		o.Timeout = c.defaultTimeout(o.Pessimistic)
-	}
+	timeout := func() time.Duration { return cmp.Or(o.Timeout, c.defaultTimeout(o.Pessimistic)) }
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
 	}
@@ -65,7 +63,7 @@ func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
 		return nil, inFuture(x.at)
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	if err := c.txns.add(x, o.Timeout, c.o.OpenMax); err != nil {
+	if err := c.txns.add(x, timeout, c.o.OpenMax); err != nil {
 		return nil, err
 	}
 	return x, nil

@@ -81,3 +81,26 @@ func TestOnlyTheDefaultTimeoutGrowsOnASlowCluster(t *testing.T) {
 		}
 	})
 }
+
+// The estimates lag, so a transaction can begin on a slow cluster with the timeout of a fast one.
+func TestDefaultTimeoutFollowsASlowdown(t *testing.T) {
+	for _, test := range []struct {
+		timeout, slowFor time.Duration
+		expires          bool
+	}{{0, time.Minute, false}, {0, 7 * time.Second, true}, {5 * time.Second, time.Minute, true}} {
+		onBothPaces(t, func(t *testing.T, c *Coordinator, _ bool) {
+			meter := c.router.Pace()
+			meter.Set(pace.Reading{})
+			x, err := c.Begin(t.Context(), BeginOptions{Pessimistic: true, Timeout: test.timeout})
+			if err != nil {
+				t.Fatal(err)
+			}
+			meter.Set(pace.Reading{Sync: 900 * time.Millisecond})
+			time.AfterFunc(test.slowFor, func() { meter.Set(pace.Reading{}) })
+			time.Sleep(10 * time.Second)
+			if _, err := x.Commit(t.Context()); errors.Is(err, ErrTimedOut) != test.expires {
+				t.Errorf("%+v: the commit returned %v", test, err)
+			}
+		})
+	}
+}

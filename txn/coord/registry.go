@@ -29,7 +29,7 @@ type outcome struct {
 }
 
 // add registers a transaction and starts its timeout, unless limit transactions are open.
-func (r *registry) add(x *Tx, timeout time.Duration, limit int) error {
+func (r *registry) add(x *Tx, timeout func() time.Duration, limit int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -39,8 +39,25 @@ func (r *registry) add(x *Tx, timeout time.Duration, limit int) error {
 		return fmt.Errorf("%w on this node (limit %d): commit or roll back some, or raise transactions-max", ErrTooMany, limit)
 	}
 	r.open[x.start] = x
-	x.timer = time.AfterFunc(timeout, func() { x.abort(timedOut(timeout)) })
+	r.expireAfter(x, 0, timeout(), timeout)
 	return nil
+}
+
+// expireAfter ends a transaction at the age limit, unless its timeout has grown by then because the cluster has slowed
+// down. elapsed is its present age. It requires r.mu.
+func (r *registry) expireAfter(x *Tx, elapsed, limit time.Duration, timeout func() time.Duration) {
+	x.timer = time.AfterFunc(limit-elapsed, func() {
+		current := timeout()
+		if current <= limit {
+			x.abort(timedOut(limit))
+			return
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.open[x.start] == x {
+			r.expireAfter(x, limit, min(current, limit+time.Second), timeout) // The slowdown may pass.
+		}
+	})
 }
 
 // remove replaces an open transaction by its outcome.
