@@ -127,11 +127,7 @@ var pong = pingRequest(command.Status("PONG"), nil)
 // pingRequest answers PING. A subscribed RESP2 client expects text in the form of a message instead.
 func pingRequest(reply any, text []byte) command.Request {
 	return command.Request{Effect: command.AffectsNothing, Local: func(c *command.Call) {
-		s := sessionOf(c.Host)
-		if !s.Work.Writer.HasTimeout() && s.info.library() == "" {
-			s.Work.Writer.SetTimeout(redissonTimeout)
-		}
-		if s.pubsub.subscribedInRESP2(c.W) {
+		if sessionOf(c.Host).pubsub.subscribedInRESP2(c.W) {
 			c.Reply(command.Array{"pong", text})
 			return
 		}

@@ -97,6 +97,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		case s.replyMode != nil:
 			s.replyMode.serve(s, x, cmds[i].Refused)
 		case len(x.args) > 0:
+			s.inferTimeout(x.args[0])
 			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)

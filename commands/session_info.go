@@ -2,7 +2,6 @@ package commands
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,18 +86,6 @@ func (ci *clientInfo) mode() string {
 		return "cluster"
 	}
 	return "standalone"
-}
-
-// libraryTimeouts has the shortest default timeouts of the libraries that can repeat a write after one.
-var libraryTimeouts = map[string]time.Duration{"redis-py": 5 * time.Second, "go-redis": 3 * time.Second, "jedis": 2 * time.Second}
-
-// redissonTimeout is assumed for a connection that has sent PING and has not named its library. That is all of Redisson's handshake.
-const redissonTimeout = 3 * time.Second
-
-// libraryTimeout returns the entry of libraryTimeouts, or 0. Libraries add details to their names in parentheses.
-func (ci *clientInfo) libraryTimeout() time.Duration {
-	name, _, _ := strings.Cut(ci.library(), "(")
-	return libraryTimeouts[name]
 }
 
 // library returns the name that the client has set with CLIENT SETINFO.

@@ -166,19 +166,28 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 
 func TestGraceEndsBeforeTheTimeoutOfALibrary(t *testing.T) {
 	betweenDistantSites(t, func(s *simulated, leader int) {
-		for library, want := range map[string]struct{ least, most time.Duration }{
-			"redis-py": {1500 * time.Millisecond, 5 * time.Second}, "go-redis(,go1.26)": {time.Second, 3 * time.Second},
-			`""`: {time.Second, 3 * time.Second}, "other": {6 * time.Second, 9 * time.Second},
+		const named = "CLIENT SETINFO LIB-NAME "
+		type bounds struct{ least, most time.Duration }
+		noGrace, fullGrace := bounds{time.Second, 2 * time.Second}, bounds{6 * time.Second, 9 * time.Second}
+		for handshake, want := range map[string]bounds{
+			named + "redis-py":                       {1500 * time.Millisecond, 5 * time.Second},
+			named + "go-redis(,go1.26)":              {time.Second, 3 * time.Second},
+			named + "other":                          noGrace,
+			"HELLO 2;" + named + "ioredis(app);ping": fullGrace,
+			"PING":                                   {time.Second, 3 * time.Second},
+			"HELLO 2":                                noGrace,
+			"get k":                                  noGrace,
+			"GET k":                                  fullGrace,
 		} {
 			c := s.dial(leader)
-			c.do("CLIENT SETINFO LIB-NAME "+library, "PING")
+			c.do(strings.Split(handshake, ";")...)
 			time.Sleep(10 * time.Second)
 			lock := &op.PessimisticLock{Txn: clustertest.Now(s.t, s.Nodes[leader]), Names: []op.Name{op.Key([]byte("k"))}, TTLMilli: 20_000, GraceMilli: 5000}
 			s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
 			began := time.Now()
 			c.do("INCR k")
 			if took := time.Since(began); took < want.least || took >= want.most {
-				t.Errorf("the write of %s took %v", library, took)
+				t.Errorf("after %s, the write took %v", handshake, took)
 			}
 		}
 	})
