@@ -124,13 +124,6 @@ func (h *Handler) CloseClients() {
 	}
 }
 
-// HasClients reports whether any client is connected.
-func (h *Handler) HasClients() bool {
-	h.clients.mu.Lock()
-	defer h.clients.mu.Unlock()
-	return len(h.clients.byID) > 0
-}
-
 // closeUnauthorized runs after the users have changed. It closes the connections of deleted users,
 // and of subscribers that have lost permission for one of their channels.
 func (h *Handler) closeUnauthorized(deleted bool) {

@@ -8,8 +8,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync/atomic"
-	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/sentinel"
@@ -33,7 +31,6 @@ type Sentinel struct {
 	nodeID      string
 	await       func(context.Context) *sentinel.Record
 	unreachable func(node string) bool
-	askedAt     atomic.Pointer[time.Time] // the time of the last SENTINEL query, or nil
 }
 
 // NewSentinel returns the Sentinel handler for the node of h. await is sentinel.Service.Await.
@@ -56,12 +53,6 @@ func (s *Sentinel) Announce(from, to string) {
 	old := masterName + " " + oldHost + " " + oldPort
 	s.hub.Local(pubsub.Message{Channel: []byte("+sdown"), Payload: []byte("master " + old)}) // node-redis reacts only to this.
 	s.hub.Local(pubsub.Message{Channel: []byte("+switch-master"), Payload: []byte(old + " " + host + " " + port)})
-}
-
-// Used reports whether the port has a client. One that polls may open a new connection for each question.
-func (s *Sentinel) Used() bool {
-	askedAt := s.askedAt.Load()
-	return s.HasClients() || askedAt != nil && time.Since(*askedAt) < sentinel.SwitchTime
 }
 
 func rowsNamed(rows []command.Row, names ...string) []command.Row {
@@ -115,7 +106,6 @@ func (s *Sentinel) query(name, syntax, summary string, reply func(*command.Call,
 			}
 			p.Fail(errNoSuchMaster)
 		}
-		s.askedAt.Store(new(time.Now()))
 		return s.withRecord(func(c *command.Call, r *sentinel.Record) { c.Reply(reply(c, r)) })
 	}
 	return row

@@ -78,8 +78,6 @@ func (n *fakeNode) AwaitSafeStop(ctx context.Context, report func(error)) error 
 
 func (n *fakeNode) HandOverMaster(context.Context) {}
 
-func (n *fakeNode) AwaitSwitch(context.Context) {}
-
 func (n *fakeNode) AbortCommands() {}
 
 func (n *fakeNode) DrainLeaders(context.Context) {

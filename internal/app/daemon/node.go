@@ -40,8 +40,6 @@ type runningNode interface {
 	DrainLeaders(ctx context.Context)
 	// HandOverMaster makes the Sentinel ports name another node, if they name this one.
 	HandOverMaster(ctx context.Context)
-	// AwaitSwitch blocks while Sentinel clients may still take this node for the master, or until ctx ends.
-	AwaitSwitch(ctx context.Context)
 	// AbortCommands ends the work that commands wait for even after their connections have ended.
 	AbortCommands()
 	// Close stops the node and makes the store durable. The clients must have been shut down.

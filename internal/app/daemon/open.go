@@ -359,8 +359,6 @@ func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().Dra
 
 func (k *kahunaNode) HandOverMaster(ctx context.Context) { k.sentinel.HandOver(ctx) }
 
-func (k *kahunaNode) AwaitSwitch(ctx context.Context) { k.sentinel.AwaitSwitch(ctx) }
-
 func (k *kahunaNode) AbortCommands() { k.coord.AbortSharedCommits() }
 
 // Close stops the components on top of the node, then the node.

@@ -203,11 +203,8 @@ func (r *running) drain(n runningNode) {
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, n.AbortCommands)()
-	switching, stop := context.WithTimeout(ctx, r.cfg.ShutdownTimeout/2) // The last commands need the other half.
-	defer stop()
 	handOver(ctx, n.DrainLeaders)
 	handOver(ctx, n.HandOverMaster)
-	n.AwaitSwitch(switching)
 	if err := n.Clients().Shutdown(ctx); err != nil {
 		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")
 	}

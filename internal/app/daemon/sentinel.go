@@ -23,8 +23,7 @@ func (k *kahunaNode) startFailover(ports *ports, h *commands.Sentinel) {
 	n, cfg := k.node, k.cfg
 	deps := sentinel.Deps{
 		NodeID: n.Identity().Node(), Meta: n.Meta(), Router: n.Router(), Status: n.Status(), Logger: k.log,
-		OnSwitch: func(_, _ string) {}, PortUsed: func() bool { return h != nil && h.Used() },
-		HasClients: func() bool { return k.handler.Load().HasClients() },
+		OnSwitch: func(_, _ string) {},
 		Serving: func() bool {
 			users := k.handler.Load().Auth()
 			return !k.outOfContact.Load() && users.KnowsUsers() && users.CheckPassword() == nil

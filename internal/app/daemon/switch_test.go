@@ -9,64 +9,21 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
-	"kahuna/internal/cluster/sentinel"
 )
 
-func TestStoppingMasterWaitsForSentinelClients(t *testing.T) {
-	poller := func(s *simulated) *pipeClient {
+// Redisson and load balancers act after a second or more, and then drop the replies of running commands.
+func TestStoppingMasterClosesBeforeClientsAbandonIt(t *testing.T) {
+	simulate(t, sentinelConfig(), 3, func(s *simulated) {
+		time.Sleep(2 * time.Second)
 		s.askSentinel(2, askMaster)
-		return s.keep(0, "PING")
-	}
-	for name, c := range map[string]struct {
-		connect func(s *simulated)
-		timeout time.Duration
-		want    time.Duration
-	}{
-		"plain clients":       {connect: func(s *simulated) { s.keep(0, "PING") }},
-		"only a question":     {connect: func(s *simulated) { s.askSentinel(0, askMaster) }},
-		"an earlier question": {connect: func(s *simulated) { poller(s); time.Sleep(sentinel.SwitchTime) }},
-		"a client that stays": {connect: func(s *simulated) { poller(s) }, want: sentinel.SwitchTime},
-		"a short timeout":     {connect: func(s *simulated) { poller(s) }, timeout: 2 * time.Second, want: time.Second},
-		"a subscriber": {want: sentinel.SwitchTime, connect: func(s *simulated) {
-			s.keep(0, "PING")
-			s.dialSentinel(0).do("PING")
-		}},
-		"a client that switches": {want: 1500 * time.Millisecond, connect: func(s *simulated) {
-			client := poller(s)
-			time.AfterFunc(1500*time.Millisecond, func() {
-				client.want(1, "INCR n")
-				client.Close()
-			})
-		}},
-		"a drain just before": {want: sentinel.SwitchTime - time.Second, connect: func(s *simulated) {
-			s.keep(1, "NODE DRAIN n0").Close()
-			time.Sleep(time.Second)
-			poller(s)
-		}},
-		"all nodes stop": {want: time.Second, connect: func(s *simulated) {
-			poller(s)
-			for _, other := range s.servers[1:3] {
-				time.AfterFunc(time.Second, func() { other.HandOverMaster(s.t.Context()) })
-			}
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			cfg := sentinelConfig()
-			if c.timeout > 0 {
-				cfg.ShutdownTimeout = c.timeout
-			}
-			simulate(t, cfg, 3, func(s *simulated) {
-				time.Sleep(2 * time.Second)
-				c.connect(s)
-				began := time.Now()
-				s.servers[0].stopClients()
-				if took := time.Since(began); took < c.want-100*time.Millisecond || took > c.want+500*time.Millisecond {
-					s.t.Errorf("the master served for %v, want about %v", took, c.want)
-				}
-				s.servers[0].stopClients = func() {}
-			})
-		})
-	}
+		s.keep(0, "PING")
+		began := time.Now()
+		s.servers[0].stopClients()
+		if took := time.Since(began); took < 250*time.Millisecond || took > 500*time.Millisecond {
+			s.t.Errorf("the master served for %v, want 250 to 500 ms", took)
+		}
+		s.servers[0].stopClients = func() {}
+	})
 }
 
 // The master leads everything when it fails. A client that asks again at once can write within writeMax, and one that

@@ -28,6 +28,10 @@ const (
 	recordKey = "sentinel"
 	// checkInterval is the longest time between two checks of the master.
 	checkInterval = 250 * time.Millisecond
+	// switchTime is how long a stopping master serves after its handover, while the clients learn of it.
+	// A longer time would apply writes twice: Redisson, which polls once a second, drops its running commands when it
+	// switches and sends them again. So do clients whose load balancer cuts them off from a node that is not ready.
+	switchTime = 250 * time.Millisecond
 	// recoveryTime is how much later than the meta leader a master may recover from an outage of both.
 	recoveryTime = time.Second
 	// A caller of Await polls at awaitPoll, for at most awaitMax.
@@ -72,8 +76,6 @@ type Deps struct {
 	Logger zerolog.Logger
 	// Serving reports whether the node admits clients and is in contact with its cluster.
 	Serving func() bool
-	// PortUsed reports whether this node's Sentinel port has clients, and HasClients whether its other ports have.
-	PortUsed, HasClients func() bool
 	// OnSwitch receives the old and the new address of the master. It must not block.
 	OnSwitch func(from, to string)
 }
@@ -84,19 +86,16 @@ type Service struct {
 	deps     Deps
 	current  atomic.Pointer[Record] // nil while the local replica may be outdated
 	stopping atomic.Bool
-	// replacedAt is when another node last replaced this one as the master, or nil.
-	replacedAt atomic.Pointer[time.Time]
 	// announced is the last address of a master that Run has seen.
 	announced string
 	// caughtUp is when Run last brought the local replica up to date.
 	caughtUp time.Time
 }
 
-// New returns a Service and registers its RPC handlers. Only Start may be called next.
+// New returns a Service and registers its RPC handler. Only Start may be called next.
 func New(endpoint *rpc.Endpoint) *Service {
 	s := &Service{endpoint: endpoint}
 	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.fitness()), nil })
-	portUsedRPC.Handle(endpoint, s.servePortUsed)
 	return s
 }
 
@@ -184,9 +183,7 @@ func (s *Service) write(ctx context.Context, r Record, version uint64) error {
 
 // publish makes r the answer of this node, and announces a switch.
 func (s *Service) publish(r Record) {
-	if old := s.current.Swap(&r); old != nil && old.Master == s.deps.NodeID && r.Master != old.Master {
-		s.replacedAt.Store(new(time.Now()))
-	}
+	s.current.Store(&r)
 	addr := r.MasterAddr()
 	if addr == "" || addr == s.announced {
 		return
@@ -251,6 +248,18 @@ func (s *Service) replace(ctx context.Context, r Record, version uint64) (found 
 		return false, nil
 	}
 	return true, s.write(ctx, r, version)
+}
+
+// HandOver makes this node unfit. If it is the master, it names another node and gives the clients time to switch.
+func (s *Service) HandOver(ctx context.Context) {
+	s.stopping.Store(true)
+	r, version, err := s.local()
+	if err != nil || r.Master != s.deps.NodeID {
+		return
+	}
+	if found, _ := s.replace(ctx, r, version); found { // If the write has failed, the meta leader replaces this node.
+		clock.Pause(ctx, switchTime)
+	}
 }
 
 // Await returns a current record with a master, or nil if this node does not get one soon. The caller must not modify it.
