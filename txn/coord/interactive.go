@@ -43,7 +43,9 @@ type Tx struct {
 
 // Begin starts an interactive transaction.
 func (c *Coordinator) Begin(ctx context.Context, o BeginOptions) (*Tx, error) {
-	timeout := func() time.Duration { return cmp.Or(o.Timeout, c.defaultTimeout(o.Pessimistic)) }
+	// The majority's pace lags, so it may later confirm a slowdown that this node sees now.
+	longest := c.defaultTimeout(false)
+	timeout := func() time.Duration { return cmp.Or(o.Timeout, min(c.defaultTimeout(o.Pessimistic), longest)) }
 	if o.Timeout > c.o.TimeoutMax {
 		return nil, fmt.Errorf("%w: the timeout of a transaction is too large (limit %d ms)", router.ErrTooLarge, c.o.TimeoutMax.Milliseconds())
 	}

@@ -85,11 +85,17 @@ func TestOnlyTheDefaultTimeoutGrowsOnASlowCluster(t *testing.T) {
 // The estimates lag, so a transaction can begin on a slow cluster with the timeout of a fast one.
 func TestDefaultTimeoutFollowsASlowdown(t *testing.T) {
 	for _, test := range []struct {
-		timeout, slowFor time.Duration
-		expires          bool
-	}{{0, time.Minute, false}, {0, 7 * time.Second, true}, {5 * time.Second, time.Minute, true}} {
+		timeout, ownSync, slowFor time.Duration
+		expires                   bool
+	}{
+		{ownSync: time.Second, slowFor: time.Minute},
+		{ownSync: time.Second, slowFor: 7 * time.Second, expires: true},
+		{ownSync: time.Second, slowFor: time.Minute, timeout: 5 * time.Second, expires: true},
+		{slowFor: time.Minute, expires: true}, // The slowdown begins after the transaction.
+	} {
 		onBothPaces(t, func(t *testing.T, c *Coordinator, _ bool) {
 			meter := c.router.Pace()
+			meter.OwnSync = func() time.Duration { return test.ownSync }
 			meter.Set(pace.Reading{})
 			x, err := c.Begin(t.Context(), BeginOptions{Pessimistic: true, Timeout: test.timeout})
 			if err != nil {
