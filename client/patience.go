@@ -68,7 +68,7 @@ func (p *Pool) doPatiently(ctx context.Context, c *Client, pt patience, args ...
 // Calls may be nested.
 func (p *Pool) whileReceiving(ctx context.Context, c *Client, pt patience) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	s := &silence{estimator: p.estimators[c.next], patience: pt, began: time.Now(), hasOther: c.targets() > 1}
+	s := &silence{estimator: p.estimators[c.next], patience: pt, began: time.Now()}
 	outer := c.conn.received
 	c.conn.received = func() {
 		s.interrupt()
@@ -94,7 +94,6 @@ type silence struct {
 	estimator *estimator
 	patience  patience
 	began     time.Time
-	hasOther  bool         // whether a repetition could go to another server
 	received  atomic.Int64 // the time.Duration from began to the last arrival
 }
 
@@ -146,10 +145,10 @@ func (s *silence) currentLimit(ctx context.Context) time.Duration {
 	}
 	if repeat := s.patience.repeat; repeat > 0 {
 		switch {
-		case e.unanswered && s.hasOther: // Other requests leave a frozen server by whileAlive.
+		case e.unanswered && repeat > estimateTimeout: // Other requests leave a frozen server by whileAlive.
 			return least
-		case e.unanswered:
-			return min(max(least, callTimeout), most)
+		case e.unanswered: // A repetition would have even less time to connect.
+			return min(repeatPatience, most)
 		case e.took > repeat-estimateLead: // A repetition might not connect in time.
 			return most
 		}

@@ -195,6 +195,7 @@ func TestReleaseKeepsItsConnectionIfNewOnesAreSlow(t *testing.T) {
 	for _, connecting := range []time.Duration{1200 * time.Millisecond, time.Minute} {
 		bubble(t, func(t *testing.T, f *fake) {
 			o := f.options()
+			o.Addrs = append(o.Addrs, "other")
 			o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if time.Since(f.began) > 0 && !sleep(ctx, connecting) {
 					return nil, ctx.Err()

@@ -267,12 +267,8 @@ export class Pool {
 
   /** @returns {number} */
   get probeTimeoutMs() {
-    return this.hasOtherAddress ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
-  }
-
-  /** @returns {boolean} */
-  get hasOtherAddress() {
-    return this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
+    const hasOther = this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
+    return hasOther ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
   }
 
   /**

@@ -501,8 +501,8 @@ export class Request {
       const asked = now();
       const { alive, times } = await this.#checkServer(signal);
       if (!alive) {
-        // If the only server fails a check, this connection is the best chance of a reply.
-        if (!this.#pool.hasOtherAddress) await sleep(silentSince + CALL_TIMEOUT_MS - now(), signal);
+        // A check also fails if only new connections are slow.
+        await sleep(silentSince + CALL_TIMEOUT_MS - now(), signal);
         return;
       }
       const repetitionMayNotConnect = now() - asked > (patience.repeatMs ?? Infinity) - CHECK_LEAD_MS;

@@ -786,14 +786,12 @@ simulated("no estimate ends a slow upload", async (client, server) => {
   await client.set("a", "x".repeat(500_000));
 });
 
-simulated("a release keeps its connection if new ones are slow", async (_, server) => {
+simulated("a release keeps its connection if new ones are slow", async (client, server) => {
   server.on("HELLO", FAST_HELLO);
   for (const checkMs of [1200, 60_000]) {
-    const client = new Client("first:1");
     server.calls = [];
     server.delaysMs = { "UNLOCK a": 5000, "HELLO 2": checkMs };
     await perform("ttl", client, 0);
-    await client.close();
     assert.equal(server.received("UNLOCK").length, 1);
   }
 });

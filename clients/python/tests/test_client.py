@@ -79,6 +79,7 @@ class Threads(unittest.TestCase):
 
     def test_signal_handler_may_write_during_a_transaction(self):
         def drain(number, frame):
+            del number, frame
             self.client.set(self.name, "draining")
 
         def work(tx):
@@ -87,7 +88,7 @@ class Threads(unittest.TestCase):
                 tx.set(self.name, "busy")
 
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
-        for handler in (drain, lambda *_: drain(0, None)):
+        for handler in (drain, functools.partial(lambda *_: drain(0, None))):
             signal.signal(signal.SIGUSR1, handler)
             self.client.set(self.name, "running")
             self.client.transaction(work)

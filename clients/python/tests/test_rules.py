@@ -996,13 +996,12 @@ class Timeouts(unittest.TestCase):
         await client.set("a", "x" * 500_000)
 
     @simulated
-    async def test_a_release_keeps_its_connection_if_new_ones_are_slow(self, _: Client, server: Server) -> None:
+    async def test_a_release_keeps_its_connection_if_new_ones_are_slow(self, client: Client, server: Server) -> None:
         server.on("HELLO", FAST_HELLO)
         for check in (1.2, 60):
             server.calls.clear()
             server.delays = {"UNLOCK a": 5, "HELLO 2": check}
-            async with Client("first:1") as client:
-                await perform("ttl", client, 0)
+            await perform("ttl", client, 0)
             self.assertEqual(len(server.received("UNLOCK")), 1)
 
     @simulated

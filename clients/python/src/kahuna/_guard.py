@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import inspect
 import itertools
+import signal
 import sys
 import threading
 from collections.abc import Iterator, Sequence
@@ -32,16 +33,20 @@ def _caller() -> object:
 
 
 def _in_signal_handler() -> bool:
-    """Report whether a function on the stack has got its caller's frame as an argument, as a signal handler does."""
+    """Report whether a function on the stack is a signal handler.
+
+    A handler can be wrapped, or can have uninstalled itself. It then still has its caller's frame as an argument.
+    """
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()}
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and frame.f_back is not None:
         names, rest, _, values = inspect.getargvalues(frame)
         arguments = [values.get(name) for name in names]
         if rest is not None and isinstance(values.get(rest), tuple):
             arguments += values[rest]
-        frame = frame.f_back
-        if id(frame) in map(id, arguments):
+        if frame.f_code in handlers or id(frame.f_back) in map(id, arguments):
             return True
+        frame = frame.f_back
     return False
 
 

@@ -125,13 +125,10 @@ class Pool:
         """Create the state of the threads or tasks that a subclass runs. A fork or a new event loop has ended them."""
 
     @property
-    def has_other_address(self) -> bool:
-        resolver = self.servers[0].resolver
-        return len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
-
-    @property
     def probe_timeout(self) -> float:
-        return PROBE_TIMEOUT if self.has_other_address else CALL_TIMEOUT
+        resolver = self.servers[0].resolver
+        has_other = len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
+        return PROBE_TIMEOUT if has_other else CALL_TIMEOUT
 
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""

@@ -446,8 +446,8 @@ class Request:
         pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + CHECK_INTERVAL)
         with contextlib.suppress(OverdueError):
             return await link.connection.call(commands, pause, replies)
-        # If the only server fails a check, this connection is the best chance of a reply.
-        earliest = self.sent if self.pool.has_other_address else min(self.sent + CALL_TIMEOUT, latest)
+        # A check also fails if only new connections are slow.
+        earliest = min(self.sent + CALL_TIMEOUT, latest)
         last = False
         while not last:
             silent_since = max(self.sent, link.connection.received)
