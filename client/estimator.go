@@ -14,11 +14,10 @@ type replyTimes struct{ usual, longest time.Duration }
 
 // estimate is one question for the replyTimes of a server, which concurrent requests share.
 type estimate struct {
-	done       chan struct{} // closed when the other fields are set
-	times      *replyTimes   // nil if the server gave none
-	took       time.Duration // for the connection and the answer
-	replied    bool          // the server serves new connections, but may be of an earlier release
-	unanswered bool          // the server neither replied nor refused the connection
+	done    chan struct{} // closed when the other fields are set
+	times   *replyTimes   // nil if the server gave none
+	took    time.Duration // for the connection and the answer
+	replied bool          // the server serves new connections, but may be of an earlier release
 }
 
 // estimator asks one address of a Pool for its replyTimes.
@@ -50,7 +49,6 @@ func (s *estimator) run(e *estimate) {
 	r, err := c.Do(ctx, "HELLO", "2", "REPLYTIME")
 	e.took = time.Since(began)
 	e.replied = err == nil || serverErrorHas(err, "HELLO option")
-	e.unanswered = err != nil && endOf(ctx) != nil
 	if r.Field("longest-reply-ms") != nil {
 		e.times = &replyTimes{
 			usual:   time.Duration(r.number("usual-reply-ms")) * time.Millisecond,

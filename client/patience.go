@@ -143,15 +143,9 @@ func (s *silence) currentLimit(ctx context.Context) time.Duration {
 	case <-ctx.Done():
 		return most
 	}
-	if repeat := s.patience.repeat; repeat > 0 {
-		switch {
-		case e.unanswered && repeat > estimateTimeout: // Other requests leave a frozen server by whileAlive.
-			return least
-		case e.unanswered: // A repetition would have even less time to connect.
-			return min(repeatPatience, most)
-		case e.took > repeat-estimateLead: // A repetition might not connect in time.
-			return most
-		}
+	// Without an answer, the limit is most too: only new connections may be slow, and whileAlive finds a frozen server.
+	if repeat := s.patience.repeat; repeat > 0 && e.took > repeat-estimateLead { // A repetition might not connect in time.
+		return most
 	}
 	return min(max(s.patience.limit(e.times), s.length()+estimateLead), most)
 }

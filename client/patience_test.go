@@ -212,3 +212,22 @@ func TestReleaseKeepsItsConnectionIfNewOnesAreSlow(t *testing.T) {
 		})
 	}
 }
+
+func TestUnansweredQuestionShortensNoRequest(t *testing.T) {
+	for _, test := range []struct {
+		kind, command string
+		reply         time.Duration
+	}{{"TTL", "LOCK ", 7 * time.Second}, {"election", "LEASE REVOKE", 14 * time.Second}} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.serveLeases(func(call string) string {
+				if strings.HasPrefix(call, test.command) || strings.HasPrefix(call, "HELLO") {
+					f.stall(test.reply)
+				}
+				return replyTo("LOCKEXTEND", ":1\r\n")(call)
+			})
+			if err := perform(t.Context(), p, test.kind, waitSlice); err != nil || len(f.called(test.command)) != 1 {
+				t.Errorf("%v: error %v after %q", test, err, f.called(test.command))
+			}
+		})
+	}
+}

@@ -500,8 +500,8 @@ export class Request {
     for (let last = false; !last && !signal.aborted; ) {
       const asked = now();
       const { alive, times } = await this.#checkServer(signal);
-      if (!alive) {
-        // A check also fails if only new connections are slow.
+      // A check also fails if only new connections are slow, so it shortens only the longest calls.
+      if (!alive && patience.mostMs >= TRANSACTION_TIMEOUT_MS) {
         await sleep(silentSince + CALL_TIMEOUT_MS - now(), signal);
         return;
       }

@@ -796,6 +796,12 @@ simulated("a release keeps its connection if new ones are slow", async (client, 
   }
 });
 
+simulated("an unanswered check does not end a slow grant", async (client, server) => {
+  server.delaysMs = { "LOCK a": 7000, "HELLO 2": 60_000 };
+  await perform("ttl", client, 3000);
+  assert.equal(server.received("LOCK").length, 1);
+});
+
 simulated("timely replies need no estimate", async (client, server) => {
   server.on("LOCK", null, 3);
   await perform("lease", client);

@@ -1005,6 +1005,12 @@ class Timeouts(unittest.TestCase):
             self.assertEqual(len(server.received("UNLOCK")), 1)
 
     @simulated
+    async def test_an_unanswered_check_does_not_end_a_slow_grant(self, client: Client, server: Server) -> None:
+        server.delays = {"LOCK a": 7, "HELLO 2": 60}
+        await perform("ttl", client, 3)
+        self.assertEqual(len(server.received("LOCK")), 1)
+
+    @simulated
     async def test_timely_replies_need_no_estimate(self, client: Client, server: Server) -> None:
         server.on("LOCK", None, 3)
         await perform("lease", client, None)

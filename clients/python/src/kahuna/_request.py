@@ -446,8 +446,8 @@ class Request:
         pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + CHECK_INTERVAL)
         with contextlib.suppress(OverdueError):
             return await link.connection.call(commands, pause, replies)
-        # A check also fails if only new connections are slow.
-        earliest = min(self.sent + CALL_TIMEOUT, latest)
+        # A check also fails if only new connections are slow, so it shortens only the longest calls.
+        earliest = latest if patience.most < TRANSACTION_TIMEOUT else self.sent + CALL_TIMEOUT
         last = False
         while not last:
             silent_since = max(self.sent, link.connection.received)
