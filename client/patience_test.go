@@ -191,21 +191,42 @@ func TestRequestsOutlastAStalledServer(t *testing.T) {
 	}
 }
 
+// slowlyConnecting returns a pool whose connections take some time, except those of the test's first instant.
+func (f *fake) slowlyConnecting(d time.Duration) *Pool {
+	o := f.options()
+	o.Addrs = append(o.Addrs, "other")
+	o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if time.Since(f.began) > 0 && !sleep(ctx, d) {
+			return nil, ctx.Err()
+		}
+		return f.options().Dial(ctx, network, addr)
+	}
+	return NewPool(o)
+}
+
 func TestReleaseKeepsItsConnectionIfNewOnesAreSlow(t *testing.T) {
 	for _, connecting := range []time.Duration{1200 * time.Millisecond, time.Minute} {
 		bubble(t, func(t *testing.T, f *fake) {
-			o := f.options()
-			o.Addrs = append(o.Addrs, "other")
-			o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if time.Since(f.began) > 0 && !sleep(ctx, connecting) {
-					return nil, ctx.Err()
-				}
-				return f.options().Dial(ctx, network, addr)
-			}
-			p := NewPool(o)
+			p := f.slowlyConnecting(connecting)
 			f.serveEstimates(fastHello, "UNLOCK", func() { f.stall(5 * time.Second) })
 			if err := perform(t.Context(), p, "TTL", 0); err != nil || len(f.called("UNLOCK")) != 1 {
 				t.Errorf("connections take %v: error %v after %q", connecting, err, f.called("UNLOCK"))
+			}
+			p.Close()
+			time.Sleep(time.Minute) // A question outlasts the pool.
+		})
+	}
+}
+
+func TestLateGrantArrivesHoweverSlowNewConnectionsAre(t *testing.T) {
+	const wait = time.Second
+	for connecting := time.Duration(0); connecting <= 3*time.Second; connecting += 100 * time.Millisecond {
+		bubble(t, func(t *testing.T, f *fake) {
+			p := f.slowlyConnecting(connecting)
+			granted := time.Now().Add(wait + waitSlack - 100*time.Millisecond)
+			f.serveEstimates(fastHello, "LOCK ", func() { f.stall(time.Until(granted)) })
+			if _, err := acquireX(t.Context(), p, "TTL", wait); err != nil {
+				t.Errorf("connections take %v: error %v after %q", connecting, err, f.called("LOCK "))
 			}
 			p.Close()
 			time.Sleep(time.Minute) // A question outlasts the pool.
