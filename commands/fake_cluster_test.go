@@ -20,6 +20,7 @@ type fakeCluster struct {
 	state       *placement.State
 	unreachable string // an unreachable node
 	unknown     bool   // the leader of the upper half is unknown
+	leaderWaits int
 	calls       []string
 
 	backend      command.Backend // for ReadReplicas
@@ -67,6 +68,8 @@ func (f *fakeCluster) ReadReplicas(ctx context.Context, _ *router.ReplicaSession
 	f.replicaReads += len(ops)
 	return f.backend.Do(ctx, ops), true
 }
+
+func (f *fakeCluster) AwaitLeaders() { f.leaderWaits++ }
 
 func (f *fakeCluster) Topology() operator.Topology {
 	return operator.Topology{Nodes: f.state.Nodes[:3], Epoch: 7,

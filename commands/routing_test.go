@@ -188,6 +188,9 @@ func TestLentSlots(t *testing.T) {
 			if got := strings.Join(slots, ","); got != c.slots {
 				t.Errorf("the nodes have the slots %q, want %q", got, c.slots)
 			}
+			if waited := r.cluster.leaderWaits > 0; waited != (c.slots == lent) {
+				t.Errorf("CLUSTER NODES waited for the leaders: %v", waited)
+			}
 			if got := s.do(t, "GET "+own); got != c.get {
 				t.Errorf("GET in the slot of this node: got %q, want %q", got, c.get)
 			}

@@ -123,6 +123,11 @@ func shardNode(c *command.Call, t *operator.Topology, index int) command.Map {
 }
 
 func runClusterNodes(c *command.Call) {
+	// Redisson moves its subscriptions to a restarted node that claims their slots, and loses them if it has not
+	// reconnected to that node yet.
+	if c.Host.SeesLentSlots() && !c.InTxn {
+		c.Cluster.AwaitLeaders()
+	}
 	t := c.Cluster.Topology()
 	if c.Host.SeesLentSlots() {
 		t.LendSlots()

@@ -55,6 +55,8 @@ type Cluster interface {
 	Redirect(slot uint16) string
 	// Topology returns the nodes and their slots. It must not block.
 	Topology() operator.Topology
+	// AwaitLeaders waits briefly if this node has just started and does not know all leaders yet.
+	AwaitLeaders()
 	// Follows reports whether this node has a replica of the slot's partition, as leader or
 	// follower. It must not block.
 	Follows(slot uint16) bool

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"kahuna/internal/cluster/consistency"
@@ -44,10 +45,14 @@ type Config struct {
 // does.
 type Service struct {
 	cfg Config
+	// leadersDue returns the time from which AwaitLeaders no longer waits. Its first call sets that time.
+	leadersDue func() time.Time
 }
 
 // New returns a Service.
-func New(cfg Config) *Service { return &Service{cfg} }
+func New(cfg Config) *Service {
+	return &Service{cfg: cfg, leadersDue: sync.OnceValue(func() time.Time { return time.Now().Add(leadersWait) })}
+}
 
 // Save checkpoints this node's store, so that its current state survives a power failure.
 func (s *Service) Save(context.Context) error {

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"slices"
+	"time"
 
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -9,6 +10,12 @@ import (
 
 // Cluster-aware clients expect one node per slot. That node is the leader of the partition in which
 // the slot starts. If a slot spans several partitions, the node forwards requests for the others.
+
+const (
+	// leadersWait bounds AwaitLeaders. It is below the default timeouts of the client libraries.
+	leadersWait = time.Second
+	leadersPoll = 20 * time.Millisecond
+)
 
 // SlotRange is a run of slots that one node serves.
 type SlotRange struct {
@@ -41,6 +48,19 @@ func (s *Service) Redirect(slot uint16) string {
 		return ""
 	}
 	return routes.ClusterAddrs[node]
+}
+
+// AwaitLeaders gives a node that has just started the time to learn the leaders. Until then, Topology assigns their
+// slots to this node. All calls together wait for at most leadersWait.
+func (s *Service) AwaitLeaders() {
+	due := s.leadersDue()
+	for time.Now().Before(due) && !s.knowsLeaders() {
+		time.Sleep(leadersPoll)
+	}
+}
+
+func (s *Service) knowsLeaders() bool {
+	return !slices.ContainsFunc(s.Topology().Slots, func(r SlotRange) bool { return !r.Led })
 }
 
 // Topology returns the current assignment of slots to nodes. It does not block.

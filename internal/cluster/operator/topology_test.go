@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
@@ -122,10 +123,38 @@ func TestSlotsOfStartingNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer clustertest.Close(t, n)
+		began := time.Now()
+		n.Operator().AwaitLeaders()
+		n.Operator().AwaitLeaders()
+		if waited := time.Since(began); waited != time.Second {
+			t.Errorf("two calls of AwaitLeaders took %v, want 1s", waited)
+		}
 		all := n.Operator().Topology()
 		covered(t, all)
 		if all.Nodes[all.Self].ID != n.Stats().NodeID || n.Operator().Redirect(77) != "" {
 			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestRestartedNodeAwaitsTheLeaders(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 1, 1)
+		defer c.Close()
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		follower := (c.AwaitLeader(1) + 1) % 3
+		c.Stop(follower)
+		time.Sleep(time.Second)
+		c.Open(follower)
+		began := time.Now()
+		c.Nodes[follower].Operator().AwaitLeaders()
+		if waited := time.Since(began); waited >= time.Second {
+			t.Errorf("AwaitLeaders took %v", waited)
+		}
+		if err := agree(c, follower); err != nil {
+			t.Error(err)
 		}
 	})
 }

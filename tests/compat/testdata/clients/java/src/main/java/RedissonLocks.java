@@ -25,7 +25,7 @@ final class RedissonLocks {
     static void add(Load load, Set<String> sentinels, List<HostAndPort> cluster) throws Exception {
         RedissonClient single = Clients.redisson(sentinels);
         RedissonClient clustered = Clients.redissonCluster(cluster);
-        listen(cluster.get(0), clustered);
+        listen(cluster);
         holdThroughFailover(load, clustered, single);
         waitThroughFailover(load, clustered);
         contend(load, "redisson-lock", List.of(single, Clients.redisson(sentinels)));
@@ -35,8 +35,13 @@ final class RedissonLocks {
         load.afterwards(() -> awaitRenewal(sentinels));
     }
 
-    /** Checks that a listener in cluster mode runs several times for one event, as the guide says. */
-    private static void listen(HostAndPort at, RedissonClient clustered) throws Exception {
+    /**
+     * Checks that a listener in cluster mode runs several times for one event, as the guide says. It has a client of its
+     * own, because the guide advises against such a listener beside other subscriptions.
+     */
+    private static void listen(List<HostAndPort> cluster) throws Exception {
+        HostAndPort at = cluster.get(0);
+        RedissonClient clustered = Clients.redissonCluster(cluster);
         try (var admin = new Jedis(at.getHost(), at.getPort(), (int) Kahuna.TIMEOUT.toMillis())) {
             admin.configSet("notify-keyspace-events", "E$");
             var attempts = new AtomicInteger();
@@ -48,6 +53,8 @@ final class RedissonLocks {
                 return calls.await(5, TimeUnit.SECONDS);
             });
             admin.configSet("notify-keyspace-events", "");
+        } finally {
+            clustered.shutdown();
         }
     }
 
