@@ -252,3 +252,26 @@ func TestUnansweredQuestionShortensNoRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestRepetitionConnectsMoreSlowlyThanTheQuestion(t *testing.T) {
+	for _, command := range []string{"LOCK ", "UNLOCK"} {
+		for _, ping := range []time.Duration{1100 * time.Millisecond, 3 * time.Second} {
+			pooled(t, func(t *testing.T, f *fake, p *Pool) {
+				asked := false
+				f.serveLeases(func(call string) string {
+					asked = asked || strings.HasPrefix(call, "HELLO")
+					if !asked && strings.HasPrefix(call, command) {
+						f.stall(4500 * time.Millisecond)
+					}
+					if asked && call == "PING" {
+						f.stall(ping)
+					}
+					return cmp.Or(replyTo("HELLO", fastHello)(call), replyTo("LOCKEXTEND", ":1\r\n")(call))
+				})
+				if err := perform(t.Context(), p, "TTL", time.Second); err != nil {
+					t.Errorf("%s with a PING of %v: %v", command, ping, err)
+				}
+			})
+		}
+	}
+}

@@ -42,9 +42,20 @@ func (p *Pool) release(ctx context.Context, r release, do func(context.Context, 
 	timer := time.AfterFunc(r.search, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	restarted := false
+	// probeTime replaces the time of an attempt once the release has left a connection early. It doubles whenever it
+	// was not enough, because the delay of that connection may affect new ones too.
+	var probeTime time.Duration
 	pt := patience{most: r.patience, repeat: repeatRelease}
 	return r.try(searching, r.name, Policy{Attempt: r.search / 2, Repeatable: true}, func(attempt context.Context, c *Client) error {
+		if probeTime > 0 {
+			var cancel context.CancelFunc
+			attempt, cancel = context.WithTimeout(searching, probeTime)
+			defer cancel()
+		}
 		if err := c.pingIfIdle(attempt); err != nil {
+			if errors.Is(err, context.DeadlineExceeded) || endOf(attempt) != nil {
+				probeTime = min(2*probeTime, callTimeout)
+			}
 			return err
 		}
 		timer.Stop()
@@ -59,6 +70,7 @@ func (p *Pool) release(ctx context.Context, r release, do func(context.Context, 
 		case leftEarly: // The server may only have stalled, so the search gets the rest of its time.
 			pt.repeat = 0
 			deadline = due.Add(r.search)
+			probeTime = r.search / 2
 		case endOf(attempt) != nil && !restarted:
 			pt.repeat = 0
 			restarted = true

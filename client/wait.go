@@ -23,6 +23,8 @@ type wait struct {
 	slack time.Duration // the longest time for a reply after the end of its slice
 	// overdue is set from an overdue reply until the next reply.
 	overdue bool
+	// leftEarly is set when a request leaves its connection within waitSlack after its slice. The caller of run resets it.
+	leftEarly bool
 	// onLease is set if an overdue reply may mean that a split has made every grant a transaction.
 	onLease bool
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
@@ -78,6 +80,7 @@ func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command
 	r, err := w.pool.doPatiently(ctx, c, pt, command...)
 	if broken(err) && time.Since(sent) >= min(slice+repeatLock, waitSlack) {
 		w.overdue = true
+		w.leftEarly = pt.repeat > 0 && time.Since(sent) < slice+waitSlack
 		w.slack = writePatience
 	}
 	if err == nil {

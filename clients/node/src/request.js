@@ -242,6 +242,7 @@ export class Request {
     let repeatMs = wait && !watches ? REPEAT_LOCK_MS : limits.repeatMs;
     /** @type {Error | undefined} */ let failure;
     /** @type {Error | undefined} */ let uncertain;
+    let probeMs = 0; // replaces attemptMs once a release has left its connection early
     for (let pause = PAUSE_FIRST_MS; !signal.aborted; pause = Math.min(2 * pause, PAUSE_MAX_MS, attemptMs / 2)) {
       const began = now();
       const blockMs = wait ? Math.ceil(Math.min(wait[1] - began, SLICE_MS)) : 0;
@@ -249,7 +250,7 @@ export class Request {
       const options = this.supported(args[0], [...newOptions, ...(blocks ? this.#placeOptions(wait, began) : [])]);
       const newest = this.supported(newestOption[0], newestOption);
       const command = [...args, ...newest, ...(blocks ? [wait[0], blockMs] : []), ...options];
-      let timeoutMs = blocks ? blockMs + slackMs : attemptMs;
+      let timeoutMs = blocks ? blockMs + slackMs : probeMs || attemptMs;
       // Giving up early would make a write uncertain.
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
       if (wait && !blocks) repeatMs = undefined; // the deadline may leave no time for another attempt
@@ -272,6 +273,9 @@ export class Request {
       const due = this.sent + CALL_TIMEOUT_MS;
       if (extensionMs > 0 && repeatMs && this.#leftEarly && now() < due) {
         deadline = due + extensionMs; // the server may only have stalled
+        probeMs = attemptMs;
+      } else if (!this.dispatched && now() - began >= attemptMs / 2) {
+        probeMs *= 2; // the delay of the first connection may affect new ones too
       } else if (slow && extensionMs > 0) {
         deadline = now() + extensionMs;
         extensionMs = 0;

@@ -796,6 +796,17 @@ simulated("a release keeps its connection if new ones are slow", async (client, 
   }
 });
 
+simulated("a repeated release may connect slowly", async (client, server) => {
+  server.script = ([name]) => {
+    if (name !== "HELLO") return undefined;
+    server.delaysMs = { PING: 1500 };
+    return FAST_HELLO;
+  };
+  server.delaysMs = { "UNLOCK a": 4500 };
+  await perform("ttl", client, 0);
+  assert.equal(server.received("UNLOCK").length, 2);
+});
+
 simulated("an unanswered check does not end a slow grant", async (client, server) => {
   server.delaysMs = { "LOCK a": 7000, "HELLO 2": 60_000 };
   await perform("ttl", client, 3000);

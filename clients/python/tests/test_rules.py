@@ -1005,6 +1005,19 @@ class Timeouts(unittest.TestCase):
             self.assertEqual(len(server.received("UNLOCK")), 1)
 
     @simulated
+    async def test_a_repeated_release_may_connect_slowly(self, client: Client, server: Server) -> None:
+        def script(command: list[str]) -> object:
+            if command[0] != "HELLO":
+                return NotImplemented
+            server.delays = {"PING": 1.5}
+            return FAST_HELLO
+
+        server.script = script
+        server.delays = {"UNLOCK a": 4.5}
+        await perform("ttl", client, 0)
+        self.assertEqual(len(server.received("UNLOCK")), 2)
+
+    @simulated
     async def test_an_unanswered_check_does_not_end_a_slow_grant(self, client: Client, server: Server) -> None:
         server.delays = {"LOCK a": 7, "HELLO 2": 60}
         await perform("ttl", client, 3)

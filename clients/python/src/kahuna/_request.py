@@ -214,6 +214,7 @@ class Request:
         if wait is not None and not watches:
             repeat = REPEAT_LOCK
         uncertain: KahunaError | None = None
+        probe = 0.0  # replaces attempt once a release has left its connection early
         while True:
             if uncertain is None:
                 self.scope.check()
@@ -221,7 +222,7 @@ class Request:
             blocking: list[Arg] = []
             optional = list(new_options)
             block = 0.0
-            timeout = attempt
+            timeout = probe or attempt
             if wait is not None and wait.until > now:
                 block = min(wait.until - now, SLICE)
                 blocking = [wait.keyword, millis(block)]
@@ -257,6 +258,9 @@ class Request:
             due = self.sent + CALL_TIMEOUT
             if extension and repeat is not None and self._left_early and _clock.now() < due:
                 deadline = due + extension  # the server may only have stalled
+                probe = attempt
+            elif not self.dispatched and _clock.now() - now >= attempt / 2:
+                probe *= 2  # the delay of the first connection may affect new ones too
             elif extension and slow:
                 deadline = _clock.now() + extension
                 extension = 0
