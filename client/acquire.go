@@ -159,12 +159,6 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 	w := h.newWait(name, until)
 	var overdue error // of a request that was unanswered at the end of the wait
 	err = h.pool.try(bounded, name, policy, func(attempt context.Context, c *Client) error {
-		if w.leftEarly { // The grant may have been on its way, so its repetition may connect after the bound.
-			w.leftEarly = false
-			var cancel context.CancelFunc
-			attempt, cancel = context.WithTimeout(ctx, callTimeout)
-			defer cancel()
-		}
 		if err := h.pool.probe(attempt, c); err != nil {
 			return err
 		}

@@ -18,9 +18,6 @@ const (
 	// repeatLock and repeatRelease are the times after which the first attempt of a request is repeated on a fast cluster.
 	repeatLock    = 3 * time.Second
 	repeatRelease = time.Second
-	// slowConnect is the longest time for a question after which a repetition can connect in time: within the search of
-	// a release, and between repeatLock and waitSlack after the end of a wait.
-	slowConnect = 500 * time.Millisecond
 	// fastCluster is the longest usual time at which a repetition causes no backlog.
 	fastCluster = 3 * time.Second
 
@@ -147,7 +144,7 @@ func (s *silence) currentLimit(ctx context.Context) time.Duration {
 		return most
 	}
 	// Without an answer, the limit is most too: only new connections may be slow, and whileAlive finds a frozen server.
-	if s.patience.repeat > 0 && e.took > slowConnect {
+	if repeat := s.patience.repeat; repeat > 0 && e.took > repeat-estimateLead { // A repetition might not connect in time.
 		return most
 	}
 	return min(max(s.patience.limit(e.times), s.length()+estimateLead), most)

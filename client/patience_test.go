@@ -64,14 +64,13 @@ func TestSilentConnectionCostsSecondsOnAFastCluster(t *testing.T) {
 		seconds       int
 	}{
 		{"write", "KSET", 0, 30}, // It ignores the estimates.
-		{"TTL", "LOCK ", time.Second, 4},
-		{"TTL", "LOCK ", Forever, 6},
+		{"TTL", "LOCK ", Forever, 8},
 		{"TTL", "UNLOCK", 0, 1},
 		{"lease", "LOCK ", 0, 6},
 		{"lease", "LOCK ", time.Second, 4},
 		{"lease", "UNLOCK", 0, 1},
 		{"locks", "EXEC", 0, 6},
-		{"election", "LOCK ", 0, 6},
+		{"election", "LOCK ", 0, 8},
 		{"election", "KSET", 0, 3 + 1}, // The release finds its reserved connection silent too.
 		{"election", "LEASE REVOKE", 0, 1},
 		{"transaction", "KSET", 0, 6},
@@ -225,7 +224,7 @@ func TestLateGrantArrivesHoweverSlowNewConnectionsAre(t *testing.T) {
 			p := f.slowlyConnecting(connecting)
 			granted := time.Now().Add(wait + waitSlack - 100*time.Millisecond)
 			f.serveEstimates(fastHello, "LOCK ", func() { f.stall(time.Until(granted)) })
-			if _, err := acquireX(t.Context(), p, "TTL", wait); err != nil {
+			if _, err := acquireX(t.Context(), p, "TTL", wait); err != nil || len(f.called("LOCK ")) != 1 {
 				t.Errorf("connections take %v: error %v after %q", connecting, err, f.called("LOCK "))
 			}
 			p.Close()
@@ -268,7 +267,7 @@ func TestRepetitionConnectsMoreSlowlyThanTheQuestion(t *testing.T) {
 					}
 					return cmp.Or(replyTo("HELLO", fastHello)(call), replyTo("LOCKEXTEND", ":1\r\n")(call))
 				})
-				if err := perform(t.Context(), p, "TTL", time.Second); err != nil {
+				if err := perform(t.Context(), p, "lease", time.Second); err != nil {
 					t.Errorf("%s with a PING of %v: %v", command, ping, err)
 				}
 			})

@@ -23,8 +23,6 @@ type wait struct {
 	slack time.Duration // the longest time for a reply after the end of its slice
 	// overdue is set from an overdue reply until the next reply.
 	overdue bool
-	// leftEarly is set when a request leaves its connection within waitSlack after its slice. The caller of run resets it.
-	leftEarly bool
 	// onLease is set if an overdue reply may mean that a split has made every grant a transaction.
 	onLease bool
 	// newerOption is set while the command has an option that is newer than WAITED and KEEP. A syntax error is then
@@ -71,16 +69,16 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 // for a transaction, so the next request gets the time for one.
 func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command []string) (Reply, error) {
 	pt := patience{most: w.slack, extra: slice}
+	// A request with waitSlack is not repeated early. That would save little time, and the first one may still be granted.
 	if slice == 0 {
 		pt.most = max(callTimeout, w.slack)
-	} else if !w.overdue {
+	} else if w.slack > waitSlack && !w.overdue {
 		pt.repeat = repeatLock
 	}
 	sent := time.Now()
 	r, err := w.pool.doPatiently(ctx, c, pt, command...)
 	if broken(err) && time.Since(sent) >= min(slice+repeatLock, waitSlack) {
 		w.overdue = true
-		w.leftEarly = pt.repeat > 0 && time.Since(sent) < slice+waitSlack
 		w.slack = writePatience
 	}
 	if err == nil {

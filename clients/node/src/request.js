@@ -170,6 +170,8 @@ export class Request {
   #reached = false;
   /** Whether a check has ended the last attempt before its longest time. */
   #leftEarly = false;
+  /** Whether the server has passed the last check. */
+  #alive = false;
   /**
    * The connection on which the request has begun a transaction.
    * @type {import("./connection.js").Connection | undefined}
@@ -239,7 +241,8 @@ export class Request {
     const attemptMs = (limits.attemptMs ?? CALL_TIMEOUT_MS) + sizeMs;
     const watches = wait?.[0] === "BLOCK";
     let slackMs = watches ? WATCH_SLACK_MS : LOCK_SLACK_MS;
-    let repeatMs = wait && !watches ? REPEAT_LOCK_MS : limits.repeatMs;
+    // A lock with LOCK_SLACK_MS is not repeated early. That would save little time, and it may still be granted.
+    let repeatMs = wait && !watches && replyMs ? REPEAT_LOCK_MS : limits.repeatMs;
     /** @type {Error | undefined} */ let failure;
     /** @type {Error | undefined} */ let uncertain;
     let probeMs = 0; // replaces attemptMs once a release has left its connection early
@@ -254,9 +257,8 @@ export class Request {
       // Giving up early would make a write uncertain.
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
       if (wait && !blocks) repeatMs = undefined; // the deadline may leave no time for another attempt
-      const mostMs = replyMs ?? slackMs;
-      const leastMs = effect === "read" ? mostMs : CALL_TIMEOUT_MS + uploadMs; // a large reply may be on its way
-      const patience = replyMs || repeatMs ? { mostMs, leastMs, repeatMs, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
+      const leastMs = effect === "read" ? replyMs : CALL_TIMEOUT_MS + uploadMs; // a large reply may be on its way
+      const patience = replyMs ? { mostMs: replyMs, leastMs, repeatMs, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
       const [reply] = await this.attempt([command], effect, timeoutMs, signal, { patience });
       if (!(reply instanceof KahunaError)) return reply;
       if (newest.length + options.length > 0 && this.refusesOptions(newest[0] ?? args[0], reply)) continue;
@@ -279,6 +281,8 @@ export class Request {
       } else if (slow && extensionMs > 0) {
         deadline = now() + extensionMs;
         extensionMs = 0;
+      } else if (wait && repeatMs && this.#leftEarly && this.#alive) {
+        deadline = Math.max(deadline, now() + CALL_TIMEOUT_MS); // the repetition may have to try several servers
       }
       if (slow) repeatMs = undefined;
       if (signal.aborted) break;
@@ -504,6 +508,7 @@ export class Request {
     for (let last = false; !last && !signal.aborted; ) {
       const asked = now();
       const { alive, times } = await this.#checkServer(signal);
+      this.#alive = alive;
       // A check also fails if only new connections are slow, so it shortens only the longest calls.
       if (!alive && patience.mostMs >= TRANSACTION_TIMEOUT_MS) {
         await sleep(silentSince + CALL_TIMEOUT_MS - now(), signal);

@@ -715,13 +715,12 @@ simulated("a silent connection costs seconds on a fast cluster", async (client, 
   server.on("HELLO", FAST_HELLO);
   for (const [kind, command, timeoutMs, wantMs] of [
     ["write", "KSET", undefined, 6000],
-    ["ttl", "LOCK", 1000, 4000],
-    ["ttl", "LOCK", undefined, 6000],
+    ["ttl", "LOCK", undefined, 8000],
     ["ttl", "UNLOCK", 0, 1000],
     ["lease", "LOCK", 0, 6000],
     ["lease", "LOCK", 1000, 4000],
     ["lease", "UNLOCK", 0, 1000],
-    ["election", "LOCK", undefined, 6000],
+    ["election", "LOCK", undefined, 8000],
     ["election", "LEASE REVOKE", undefined, 1000],
     ["transaction", "KSET", 5000, 6000],
     ["transaction", "KSET", 20_000, 21_000],
@@ -805,6 +804,22 @@ simulated("a repeated release may connect slowly", async (client, server) => {
   server.delaysMs = { "UNLOCK a": 4500 };
   await perform("ttl", client, 0);
   assert.equal(server.received("UNLOCK").length, 2);
+});
+
+simulated("a repeated lock request passes a frozen server", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  server.on("LOCK", SILENCE, 1);
+  const healthy = server.script;
+  server.script = (command, { peer }) => (peer === "10.0.0.2" ? SILENCE : healthy(command));
+  await perform("lease", client, 1000);
+  assert.equal(server.received("LOCK").length, 2);
+});
+
+simulated("a late grant with a TTL is not requested again", async (client, server) => {
+  server.on("HELLO", FAST_HELLO);
+  server.delaysMs = { "LOCK a": 7900 };
+  await perform("ttl", client, 3000);
+  assert.equal(server.received("LOCK").length, 1);
 });
 
 simulated("an unanswered check does not end a slow grant", async (client, server) => {

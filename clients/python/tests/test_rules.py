@@ -929,13 +929,12 @@ class Timeouts(unittest.TestCase):
         server.on("HELLO", FAST_HELLO)
         for kind, command, timeout, seconds in (
             ("write", "KSET", None, 6),
-            ("ttl", "LOCK", 1, 4),
-            ("ttl", "LOCK", None, 6),
+            ("ttl", "LOCK", None, 8),
             ("ttl", "UNLOCK", 0, 1),
             ("lease", "LOCK", 0, 6),
             ("lease", "LOCK", 1, 4),
             ("lease", "UNLOCK", 0, 1),
-            ("election", "LOCK", None, 6),
+            ("election", "LOCK", None, 8),
             ("election", "LEASE REVOKE", None, 1),
             ("transaction", "KSET", 5, 6),
             ("transaction", "KSET", 20, 21),
@@ -1016,6 +1015,21 @@ class Timeouts(unittest.TestCase):
         server.delays = {"UNLOCK a": 4.5}
         await perform("ttl", client, 0)
         self.assertEqual(len(server.received("UNLOCK")), 2)
+
+    @simulated
+    async def test_a_repeated_lock_request_passes_a_frozen_server(self, client: Client, server: Server) -> None:
+        server.fail_at(["10.0.0.2"], SILENCE)
+        server.on("HELLO", FAST_HELLO)
+        server.on("LOCK", SILENCE, 1)
+        await perform("lease", client, 1)
+        self.assertEqual(len(server.received("LOCK")), 2)
+
+    @simulated
+    async def test_a_late_grant_with_a_ttl_is_not_requested_again(self, client: Client, server: Server) -> None:
+        server.on("HELLO", FAST_HELLO)
+        server.delays = {"LOCK a": 7.9}
+        await perform("ttl", client, 3)
+        self.assertEqual(len(server.received("LOCK")), 1)
 
     @simulated
     async def test_an_unanswered_check_does_not_end_a_slow_grant(self, client: Client, server: Server) -> None:

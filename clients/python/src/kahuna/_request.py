@@ -171,6 +171,7 @@ class Request:
         self.overdue = False  # whether an attempt has waited in vain for its reply
         self.fresh = False  # whether the next attempt prefers a new connection
         self._left_early = False  # whether a check has ended the last attempt before its longest time
+        self._alive = False  # whether the server has passed the last check
         self._patient = patient
         self._moves_pool = skip is None
         self._index = (pool.current + (skip or 0)) % len(pool.servers)
@@ -211,7 +212,8 @@ class Request:
         pause = _PAUSE_FIRST
         watches = wait is not None and wait.keyword == "BLOCK"
         slack = _WATCH_SLACK if watches else LOCK_SLACK
-        if wait is not None and not watches:
+        # A lock with LOCK_SLACK is not repeated early. That would save little time, and it may still be granted.
+        if wait is not None and not watches and reply_timeout is not None:
             repeat = REPEAT_LOCK
         uncertain: KahunaError | None = None
         probe = 0.0  # replaces attempt once a release has left its connection early
@@ -236,8 +238,8 @@ class Request:
             newest = self.supported(newest_option[0], newest_option) if newest_option else []
             sent = command + newest + [encode(arg) for arg in blocking] + options
             patience = None
-            if reply_timeout is not None or repeat is not None:
-                most = reply_timeout or slack
+            if reply_timeout is not None:
+                most = reply_timeout
                 upload = sum(map(len, command)) / SLOW_UPLOAD
                 least = most if effect is Effect.READ else CALL_TIMEOUT + upload  # a large reply may be on its way
                 patience = Patience(most, block + transfer, least, repeat)
@@ -264,6 +266,8 @@ class Request:
             elif extension and slow:
                 deadline = _clock.now() + extension
                 extension = 0
+            elif wait is not None and repeat is not None and self._left_early and self._alive:
+                deadline = max(deadline, _clock.now() + CALL_TIMEOUT)  # the repetition may have to try several servers
             if slow:
                 repeat = None
             if slow and isinstance(failure, UncertainError):
@@ -456,13 +460,13 @@ class Request:
         while not last:
             silent_since = max(self.sent, link.connection.received)
             asked = _clock.now()
-            alive, times = await self._check_server()
+            self._alive, times = await self._check_server()
             if patience.repeat is not None and _clock.now() - asked > patience.repeat - CHECK_LEAD:
                 times = None  # a repetition might not connect in time
             due = min(silent_since + patience.limit(times), latest)
-            left = max(due - _clock.now(), CHECK_LEAD) if alive else max(earliest - _clock.now(), 0)
+            left = max(due - _clock.now(), CHECK_LEAD) if self._alive else max(earliest - _clock.now(), 0)
             pause = min(left - CHECK_LEAD, CHECK_INTERVAL)
-            last = not alive or left <= 2 * CHECK_LEAD
+            last = not self._alive or left <= 2 * CHECK_LEAD
             if not last and _clock.now() + pause + PROBE_TIMEOUT > latest:  # another check could take too long
                 last = True
                 left = latest - _clock.now()
