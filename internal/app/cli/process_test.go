@@ -59,6 +59,10 @@ func spawn(t *testing.T, dir string, env ...string) *process {
 			}
 		}
 	}()
+	t.Cleanup(func() { // The server must have ended before its directory is removed.
+		cancel()
+		p.exit()
+	})
 	return p
 }
 

@@ -35,7 +35,7 @@ type simulated struct {
 	cfg     *config.Config
 	tune    func(i int, c *node.Config) // changes the configuration of a node that starts; may be nil
 	servers []*simulatedServer          // nil while a node is not running
-	lastID  int
+	lastID  atomic.Int64
 	log     logtest.Buffer // of the servers, without that of their nodes
 }
 
@@ -134,8 +134,7 @@ func (s *simulated) dialPort(i int, l *pipeListener) *pipeClient {
 }
 
 func (s *simulated) newID() int {
-	s.lastID++
-	return s.lastID
+	return int(s.lastID.Add(1))
 }
 
 // pipeListener is a listener whose connections are pipes.
