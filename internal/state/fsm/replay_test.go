@@ -146,11 +146,14 @@ func loadRecording(t *testing.T, v op.ClusterVersion) (log []recordedEntry) {
 	return log
 }
 
-// firstRecorded is the newest cluster version of the first release that has a recording.
-const firstRecorded = op.V7
+// Each cluster version from firstRecorded to lastRecorded has a recording of the release that introduced it.
+const (
+	firstRecorded = op.V7
+	lastRecorded  = max(op.V8, op.Newest-1)
+)
 
 func TestReplayOfReleasedLogs(t *testing.T) {
-	for v := firstRecorded; v < op.Newest; v++ {
+	for v := firstRecorded; v <= lastRecorded; v++ {
 		t.Run(v.String(), func(t *testing.T) {
 			log := loadRecording(t, v)
 			checkCoverage(t, log, v)

@@ -189,3 +189,9 @@ var (
 		Delete(context.Context, string, ...client.WriteOption) (bool, error)
 	} = (*client.Tx)(nil)
 )
+
+// What release 1.7.0 added.
+var _ interface {
+	Context() context.Context
+	AssertHeld(context.Context, string, int64) error
+} = (*client.Tx)(nil)

@@ -12,7 +12,8 @@
 //	                from 1.3.0, it also has receipts of shared commits and a lease that has moved to another connection;
 //	                from 1.4.0, it also has an adopted lease, a hand-over to a lease, a user's limit and leader zones;
 //	                from 1.5.0, it also has a lock's barrier, a grant and a release with HOLDER, and a setting that backups keep;
-//	                from 1.6.0, it also has a fenced commit, a prewrite that has conflicted, and the Sentinel's master
+//	                from 1.6.0, it also has a fenced commit, a prewrite that has conflicted, and the Sentinel's master;
+//	                from 1.7.0, it also has transactions with LOCKASSERT
 //	backups.tgz     a full and an incremental backup of the same data
 //
 // To add a case, add a command to commands.txt or stored.txt of the last release and record again.

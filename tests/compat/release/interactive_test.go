@@ -33,3 +33,20 @@ func writeInteractive(s *server) {
 	}
 	s.must("SELECT 0")
 }
+
+// writeAsserted logs, in database 9, transactions with the LOCKASSERT of release 1.7.0.
+func writeAsserted(s *server) {
+	s.must("SELECT 9")
+	assert := fmt.Sprint("LOCKASSERT {a}fence ", s.must("LOCK {a}fence olga 2592000000").Int)
+	for _, command := range []string{
+		"MULTI", assert, "SET {a}asserted queued", "EXEC",
+		"BEGIN", assert, "SET {b}asserted interactive", "COMMIT",
+		"MULTI", "SET {a}refused v", "LOCKASSERT {a}fence 1",
+	} {
+		s.must(command)
+	}
+	if got := s.do("EXEC").Err(); !strings.HasPrefix(got, "NOTHELD") {
+		s.t.Fatalf("EXEC returned the error %q, want NOTHELD", got)
+	}
+	s.must("SELECT 0")
+}

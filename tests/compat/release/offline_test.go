@@ -12,7 +12,7 @@ import (
 // kills and upgrades it. It compiles only the oldest and the newest release that need such an upgrade.
 // TestStoredData covers the data of those in between.
 func TestUpgradeOfAllNodesAtOnce(t *testing.T) {
-	for _, release := range []string{releases[0], releases[len(releases)-2]} {
+	for _, release := range []string{releases[0], "1.5.0"} {
 		t.Run(release, func(t *testing.T) { testUpgradeOfAllNodesAtOnce(t, release) })
 	}
 }

@@ -188,6 +188,7 @@ func recordKilled(t *testing.T, recorded string) {
 		s.must(command)
 	}
 	writeInteractive(s)
+	writeAsserted(s)
 	s.must(fmt.Sprint("BACKUP TO ", filepath.Join(backups, "incremental"), " SINCE ", id))
 	replay(s, recorded+"stored.txt", false, true)
 	pack(t, backups, recorded+"backups.tgz")
