@@ -9,8 +9,12 @@ import (
 	"sync"
 )
 
+// quotedBytes is how much of a name an error reply shows.
+const quotedBytes = 128
+
 // guard refuses the writes that a transaction's function would repeat. If the function writes one of its transaction's keys
-// outside that transaction, the write commits at once and makes the attempt conflict. Each further attempt would do the same.
+// outside that transaction, the write commits at once and makes the attempt conflict. Later attempts must not change that
+// key in this way again. In doubt, the guard allows a write.
 type guard struct {
 	pool *Pool
 	// outer is the guard of the surrounding transaction, or nil.
@@ -20,27 +24,26 @@ type guard struct {
 	// start is the timestamp of the last attempt, and running is set during its function.
 	start   int64
 	running bool
-	usage   usage
-	// outside has this attempt's certain writes outside the transaction.
-	outside [][]string
+	// commands and writes are those of the last attempt.
+	commands [][]string
+	writes   []outsideWrite
+	// causes has the names whose outside writes have caused a conflict.
+	causes map[writtenName]bool
 }
 
-// usage holds the commands of one attempt. It asks for the keys of a command only if an argument recurs.
-type usage struct {
-	unindexed []*usedCommand
-	// byArgument has, for each argument, one command for each place in which it has occurred.
-	byArgument map[string]map[place]*usedCommand
+// writtenName is a key or a sequence.
+type writtenName struct {
+	sequence bool
+	text     string
 }
 
-type usedCommand struct {
-	args []string
-	keys map[string]bool // the result of keysOf, or nil
-}
-
-// place is the position of an argument in a command with a name.
-type place struct {
-	command  string
+// outsideWrite is a successful request outside the transaction.
+type outsideWrite struct {
+	name writtenName
+	// position is the number of the attempt's commands before it.
 	position int
+	// commit is the timestamp of a nested transaction, which may only have read the key, or 0.
+	commit int64
 }
 
 type guardKey struct{ pool *Pool }
@@ -53,184 +56,177 @@ func guardOf(ctx context.Context, p *Pool) *guard {
 
 // run calls the function of an attempt.
 func (g *guard) run(tx *Tx, fn func(*Tx) error) error {
-	setRunning := func(running bool) {
+	g.mu.Lock()
+	g.start, g.running = tx.start, true
+	g.commands, g.writes = nil, nil
+	g.mu.Unlock()
+	defer func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.start, g.running = tx.start, running
-	}
-	setRunning(true)
-	defer setRunning(false)
+		g.running = false
+	}()
 	return fn(tx)
 }
 
-// record notes a command of the transaction.
-func (g *guard) record(args ...string) {
-	command := withUpperName(args)
-	historical := command[0] == "KGET" && optionIndex(command, "ASOF", 2) >= 0
+// recordCommand notes a command of the transaction.
+func (g *guard) recordCommand(args []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !historical && !concernsLocks(command) {
-		g.usage.unindexed = append(g.usage.unindexed, &usedCommand{args: command})
+	g.commands = append(g.commands, slices.Clone(args))
+}
+
+// recordWrite notes a write outside the transaction and those around it.
+func (g *guard) recordWrite(name writtenName, commit int64) {
+	for ; g != nil; g = g.outer {
+		g.mu.Lock()
+		if g.running {
+			g.writes = append(g.writes, outsideWrite{name, len(g.commands), commit})
+		}
+		g.mu.Unlock()
 	}
 }
 
-// check returns an error if a command may write a key that the transaction, or one around it, has used. g may be nil.
-func (g *guard) check(ctx context.Context, args ...string) error {
+// findCause notes the name in the attempt's error, if an outside write of it has caused that error. Other goroutines do
+// not use the fields that it needs, because the function is not running.
+func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
+	for _, w := range g.writes {
+		if g.causes[w.name] || !w.name.isNamedBy(err) {
+			continue
+		}
+		commands := g.commands
+		if pessimistic { // The attempt sees the writes that precede its lock.
+			commands = commands[:w.position]
+		}
+		if slices.ContainsFunc(commands, func(args []string) bool { return slices.Contains(args[1:], w.name.text) }) {
+			certain := w.commit == 0 || w.name.sequence
+			g.causes[w.name] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
+		}
+	}
+}
+
+// version returns the metadata of a key at a timestamp. It has no parts if the key is missing or unreadable.
+func (g *guard) version(ctx context.Context, key writtenName, at int64) *Reply {
+	r, _ := g.pool.call(ctx, true, "KGET", key.text, "META", "ASOF", decimal(at))
+	return &r
+}
+
+// repeats reports whether a write would repeat a cause in the transaction or in one around it. A write that creates its
+// key or fails its conditions does not.
+func (g *guard) repeats(ctx context.Context, name writtenName, options []string) bool {
 	if g == nil {
-		return nil
+		return false
 	}
-	if err := g.outer.check(ctx, args...); err != nil {
-		return err
-	}
-	command := withUpperName(args)
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.running || concernsLocks(command) || takesEffectOnce(command) {
-		return nil
+	isCause, start := g.running && g.causes[name], g.start
+	g.mu.Unlock()
+	if !isCause {
+		return g.outer.repeats(ctx, name, options)
 	}
-	if alwaysChanges(command) {
-		g.outside = append(g.outside, command)
-	}
-	names, err := g.existing(ctx, &g.usage, command)
-	if len(names) > 0 {
-		return fmt.Errorf("the surrounding transaction uses %q, so this write could conflict with each of its attempts; "+
-			"use its tx instead, or write after it has ended", names[0])
-	}
-	return err
+	return name.sequence || overwrites(g.version(ctx, name, start), options)
 }
 
-// prepareRetry finds the writes that preceded their key's first use, and makes the next attempt refuse them.
-func (g *guard) prepareRetry(ctx context.Context, optimisticConflict bool) error {
-	used, outside := g.usage, g.outside // No check changes them between attempts.
-	g.usage, g.outside = usage{}, nil
-	if !optimisticConflict {
+// send calls do for a command that belongs to no transaction, or returns its refusal. g may be nil.
+func (g *guard) send(ctx context.Context, args []string, do func() (Reply, error)) (Reply, error) {
+	if g == nil {
+		return do()
+	}
+	name, options, ok := certainWrite(args)
+	if ok && g.repeats(ctx, name, options) {
+		return Reply{}, name.refusal()
+	}
+	r, err := do()
+	if ok && err == nil && !r.Nil() {
+		g.recordWrite(name, 0)
+	}
+	return r, err
+}
+
+// nestedCandidates returns the names that the attempt may have written, if it is nested. Any argument may be a key.
+func (g *guard) nestedCandidates() map[writtenName]bool {
+	if g.outer == nil {
 		return nil
 	}
-	for _, command := range outside {
-		names, err := g.existing(ctx, &used, command)
-		if err != nil {
-			return err
+	names := map[writtenName]bool{}
+	for _, args := range g.commands {
+		if name, _, ok := certainWrite(args); ok && name.sequence {
+			names[name] = true
+			continue
 		}
-		read := "KGET"
-		if concernsSequence(command) {
-			read = "SEQGET"
+		for _, arg := range args[1:] {
+			names[writtenName{text: arg}] = true
 		}
-		for _, name := range names {
-			g.record(read, name)
+	}
+	return names
+}
+
+// checkCommit returns a refusal if the commit would repeat a write that has made a surrounding transaction conflict.
+func (g *guard) checkCommit(ctx context.Context, tx *Tx) error {
+	for name := range g.nestedCandidates() {
+		if g.outer.repeats(ctx, name, nil) && (name.sequence || tx.hasWritten(ctx, name.text)) {
+			return name.refusal()
 		}
 	}
 	return nil
 }
 
-// existing is usage.writtenBy, without the keys that were missing when the attempt began.
-func (g *guard) existing(ctx context.Context, u *usage, command []string) ([]string, error) {
-	names, err := u.writtenBy(ctx, g.pool, command)
-	if err != nil || concernsSequence(command) {
-		return names, err
+// recordCommit tells the surrounding transactions of the commit.
+func (g *guard) recordCommit(timestamp int64) {
+	for name := range g.nestedCandidates() {
+		g.outer.recordWrite(name, timestamp)
 	}
-	return slices.DeleteFunc(names, func(key string) bool {
-		_, err := g.pool.GetAt(ctx, key, g.start)
-		return errors.Is(err, ErrNotFound)
-	}), nil
 }
 
-// writtenBy returns the used keys or sequences that another command may write.
-func (u *usage) writtenBy(ctx context.Context, p *Pool, command []string) (names []string, err error) {
-	u.index()
-	if !slices.ContainsFunc(command[1:], func(arg string) bool { return u.byArgument[arg] != nil }) {
-		return nil, nil
+func (n writtenName) kind() string {
+	if n.sequence {
+		return "sequence"
 	}
-	keys, err := keysOf(ctx, p, command)
-	for name, written := range keys {
-		for _, used := range u.byArgument[name] {
-			if written && used.keys == nil && err == nil {
-				used.keys, err = keysOf(ctx, p, used.args)
-			}
-			if _, isKey := used.keys[name]; written && isKey && concernsSequence(used.args) == concernsSequence(command) {
-				names = append(names, name)
-				break
-			}
-		}
-	}
-	return names, err
+	return "key"
 }
 
-func (u *usage) index() {
-	if u.byArgument == nil {
-		u.byArgument = map[string]map[place]*usedCommand{}
-	}
-	for _, used := range u.unindexed {
-		for position, arg := range used.args[1:] {
-			if u.byArgument[arg] == nil {
-				u.byArgument[arg] = map[place]*usedCommand{}
-			}
-			u.byArgument[arg][place{used.args[0], position}] = used
-		}
-	}
-	u.unindexed = nil
+func (n writtenName) isNamedBy(err error) bool {
+	quoted := strings.NewReplacer("\r", " ", "\n", " ").Replace(n.text[:min(len(n.text), quotedBytes)])
+	server, ok := errors.AsType[*ServerError](err)
+	return ok && strings.HasPrefix(server.Text, fmt.Sprintf("CONFLICT %s '%s' ", n.kind(), quoted))
 }
 
-// keysOf returns the keys of a command, and whether it may write each.
-func keysOf(ctx context.Context, p *Pool, command []string) (map[string]bool, error) {
-	if writes := command[0] == "KSET" || command[0] == "KDEL"; writes || command[0] == "KGET" {
-		return map[string]bool{command[1]: writes}, nil
-	}
-	keys := map[string]bool{}
-	r, err := p.call(ctx, true, append([]string{"COMMAND", "GETKEYSANDFLAGS"}, command...)...)
-	switch {
-	case serverErrorHas(err, "NOPERM "):
-		keys[command[1]] = false
-	case serverErrorHas(err, "ERR ") && !Unchanged(err): // The command has no keys.
-	case err != nil:
-		return nil, withoutEffect(err)
-	}
-	for _, entry := range r.Parts {
-		key, flags := entry.Parts[0].Text, entry.Parts[1].Parts
-		keys[key] = keys[key] || !slices.ContainsFunc(flags, func(flag Reply) bool { return flag.Text == "RO" })
-	}
-	return keys, nil
+func (n writtenName) refusal() error {
+	return fmt.Errorf("an earlier attempt wrote %s %q outside its transaction and then conflicted; that write remains, "+
+		"and this repetition was refused; use its tx instead, or write after it has ended", n.kind(), n.text)
 }
 
-func withUpperName(args []string) []string {
-	return append([]string{strings.ToUpper(args[0])}, args[1:]...)
-}
-
-func concernsLocks(command []string) bool {
-	return strings.HasPrefix(command[0], "LOCK") || command[0] == "UNLOCK" || command[0] == "LEASE"
-}
-
-func concernsSequence(command []string) bool { return strings.HasPrefix(command[0], "SEQ") }
-
-// optionIndex returns the position of an option at or after first, or -1.
-func optionIndex(command []string, option string, first int) int {
-	for i := first; i < len(command); i++ {
-		if strings.EqualFold(command[i], option) {
-			return i
-		}
+// certainWrite returns the name that a command has changed unless its reply is nil or an error, and the options that may
+// be conditions. ok is false if the reply would not prove a change.
+func certainWrite(args []string) (name writtenName, options []string, ok bool) {
+	if len(args) < 2 {
+		return name, nil, false
 	}
-	return -1
-}
-
-func takesEffectOnce(command []string) bool {
-	switch command[0] {
+	name.text = args[1]
+	switch strings.ToUpper(args[0]) {
 	case "SET", "KSET":
-		revision := optionIndex(command[:len(command)-1], "IFREV", 3)
-		return optionIndex(command, "NX", 3) >= 0 || revision >= 0 && command[revision+1] == "0"
+		options = args[min(3, len(args)):]
+		return name, options, !hasOption(options, "GET") && !hasOption(options, "NX") && !hasOption(options, "IFNE")
 	case "SEQNEXT":
-		return optionIndex(command, "IDEM", 2) >= 0
-	case "GETEX":
-		return len(command) == 2
-	case "SETNX", "MSETNX", "HSETNX", "SEQCREATE":
-		return true
+		name.sequence = true
+		return name, nil, !hasOption(args[2:], "IDEM")
+	case "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY", "HSET", "HINCRBY", "HINCRBYFLOAT", "LPUSH", "RPUSH", "XADD":
+		return name, nil, true
 	}
-	return false
+	return name, nil, false
 }
 
-func alwaysChanges(command []string) bool {
-	if command[0] == "SET" || command[0] == "KSET" {
-		given := func(option string) bool { return optionIndex(command, option, 3) >= 0 }
-		return !slices.ContainsFunc([]string{"IFEQ", "IFNE", "IFREV", "IFTS"}, given)
+func hasOption(options []string, option string) bool {
+	return slices.ContainsFunc(options, func(given string) bool { return strings.EqualFold(given, option) })
+}
+
+// overwrites reports whether a version of a key exists and meets the conditions among the options of a write.
+func overwrites(version *Reply, options []string) bool {
+	actual := map[string]string{
+		"IFREV": decimal(version.number("revision")), "IFTS": decimal(version.number("timestamp")), "IFEQ": version.text("value"),
 	}
-	begins := func(prefix string) bool { return strings.HasPrefix(command[0], prefix) }
-	return slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "MSET", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
+	for i := 1; i < len(options); i++ {
+		if value, isCondition := actual[strings.ToUpper(options[i-1])]; isCondition && value != options[i] {
+			return false
+		}
+	}
+	return len(version.Parts) > 0
 }

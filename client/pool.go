@@ -56,12 +56,7 @@ func NewPool(o Options) *Pool {
 		p.gates = append(p.gates, newDialGate())
 	}
 	p.keyspace.send = func(ctx context.Context, repeatable bool, args ...string) (Reply, error) {
-		if !repeatable {
-			if err := guardOf(ctx, p).check(ctx, args...); err != nil {
-				return Reply{}, err
-			}
-		}
-		return p.call(ctx, repeatable, args...)
+		return guardOf(ctx, p).send(ctx, args, func() (Reply, error) { return p.call(ctx, repeatable, args...) })
 	}
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {
@@ -274,14 +269,13 @@ func (p *Pool) Do(ctx context.Context, args ...string) (r Reply, err error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, err
 	}
-	if err := guardOf(ctx, p).check(ctx, args...); err != nil {
-		return Reply{}, err
-	}
-	err = p.retry(ctx, nameOf(args), false, func(ctx context.Context, c *Client) (err error) {
-		r, err = p.doWhileAlive(ctx, c, args...)
-		return err
+	return guardOf(ctx, p).send(ctx, args, func() (Reply, error) {
+		err := p.retry(ctx, nameOf(args), false, func(ctx context.Context, c *Client) (err error) {
+			r, err = p.doWhileAlive(ctx, c, args...)
+			return err
+		})
+		return r, err
 	})
-	return r, err
 }
 
 // sleep waits for d. It returns false if ctx ends first.

@@ -19,10 +19,8 @@ func (p *Pool) Sequence(name string) *Sequence { return &Sequence{p, name} }
 
 // Next returns the next number.
 func (s *Sequence) Next(ctx context.Context) (int64, error) {
-	if err := guardOf(ctx, s.pool).check(ctx, "SEQNEXT", s.name); err != nil {
-		return 0, err
-	}
-	return s.NextFor(ctx, rand.Text())
+	r, err := s.allocateNew(ctx, "SEQNEXT", s.name)
+	return r.Int, err
 }
 
 // NextFor returns the next number, or the one that an earlier call got for the same key. Use it if
@@ -30,6 +28,11 @@ func (s *Sequence) Next(ctx context.Context) (int64, error) {
 func (s *Sequence) NextFor(ctx context.Context, key string) (int64, error) {
 	r, err := s.allocate(ctx, "SEQNEXT", s.name, "IDEM", key)
 	return r.Int, err
+}
+
+// allocateNew is allocate with a new idempotency key.
+func (s *Sequence) allocateNew(ctx context.Context, args ...string) (Reply, error) {
+	return guardOf(ctx, s.pool).send(ctx, args, func() (Reply, error) { return s.allocate(ctx, append(args, "IDEM", rand.Text())...) })
 }
 
 // allocate sends a SEQNEXT with an idempotency key. If a retry is refused, an earlier attempt may still
@@ -54,10 +57,7 @@ type Range struct{ First, Last, Step int64 }
 
 // Reserve returns the next count numbers.
 func (s *Sequence) Reserve(ctx context.Context, count int64) (Range, error) {
-	if err := guardOf(ctx, s.pool).check(ctx, "SEQNEXT", s.name); err != nil {
-		return Range{}, err
-	}
-	r, err := s.allocate(ctx, "SEQNEXT", s.name, "COUNT", decimal(count), "IDEM", rand.Text())
+	r, err := s.allocateNew(ctx, "SEQNEXT", s.name, "COUNT", decimal(count))
 	if err != nil {
 		return Range{}, err
 	}

@@ -78,15 +78,13 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
-	g := &guard{pool: p, outer: guardOf(ctx, p)}
+	g := &guard{pool: p, outer: guardOf(ctx, p), causes: map[writtenName]bool{}}
 	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
 		again, err := p.attempt(ctx, o, g, fn)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
 			return interrupted(ctx, err)
 		}
-		if err := g.prepareRetry(ctx, conflict(err) && !o.Pessimistic); err != nil {
-			return err
-		}
+		g.findCause(ctx, err, o.Pessimistic)
 	}
 }
 
@@ -133,15 +131,28 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 	if err == nil {
 		err = cmp.Or(tx.rejected, ctx.Err())
 	}
+	if err == nil && tx.failed == nil {
+		err = tx.guard.checkCommit(ctx, tx)
+	}
 	committing = err == nil && tx.failed == nil
 	if committing {
-		_, err = tx.exchange(ctx, "COMMIT")
+		var r Reply
+		r, err = tx.exchange(ctx, "COMMIT")
+		if err == nil {
+			tx.guard.recordCommit(r.Int)
+		}
 		ended = err == nil || conflict(err)
 	} else if tx.c.conn != nil && ctx.Err() == nil {
 		_, failed := tx.exchange(ctx, "ROLLBACK")
 		ended = failed == nil
 	}
 	return committing, err
+}
+
+// hasWritten reports whether the attempt has changed a key that still exists. Such a key has the attempt's timestamp.
+func (tx *Tx) hasWritten(ctx context.Context, key string) bool {
+	r, err := tx.Do(ctx, "KGET", key, "META")
+	return err == nil && r.number("timestamp") == tx.start
 }
 
 // exchange sends a command on the connection of the transaction. A command may wait for a lock until the attempt
@@ -184,7 +195,7 @@ func (p *Pool) awaitOutcome(ctx context.Context, start int64, unknown error) (ag
 func (tx *Tx) Start() int64 { return tx.start }
 
 // Context returns the context of the transaction. Pass it to the function's helpers: with it, the pool and nested
-// transactions refuse to write a key that the attempt has used, because every attempt would conflict and repeat that write.
+// transactions refuse to repeat a write that has made an earlier attempt conflict. That is a help and no guarantee.
 func (tx *Tx) Context() context.Context { return tx.ctx }
 
 // AssertHeld makes the transaction commit only while the fencing token holds the lock. Otherwise the error of this
@@ -235,11 +246,7 @@ func (tx *Tx) Do(ctx context.Context, args ...string) (Reply, error) {
 	if err := checkStateless(args); err != nil {
 		return Reply{}, tx.reject(err)
 	}
-	if err := tx.guard.outer.check(ctx, args...); err != nil {
-		tx.rejected = cmp.Or(tx.rejected, err)
-		return Reply{}, err
-	}
-	tx.guard.record(args...)
+	tx.guard.recordCommand(args)
 	r, err := tx.exchange(ctx, args...)
 	if !aborted(err) && !Uncertain(err) {
 		return r, tx.reject(err)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -54,44 +55,76 @@ func goAssertion(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	}
 }
 
+// goRepeatedWrites runs a helper in each of two attempts. Another client makes the first attempt conflict on the helper's key
+// or sequence, and the second attempt rolls back.
 func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
+	type helper func(ctx context.Context) error
 	c := connect(t, s.Listen)
+	stock := "it's\r\n\xff" + strings.Repeat("é", 70) // CONFLICT shows only a part of it.
+	parse := func(line string) []string { return strings.Split(strings.ReplaceAll(line, "@", stock), " ") }
 	errorOf := func(_ any, err error) error { return err }
-	check := func(name string, refused bool, helper func(context.Context) error) {
-		do(t, c, "SET", "stock", "9")
-		do(t, c, "DEL", "missing")
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		err := pool.TxnWith(ctx, patientTxn, func(tx *kahuna.Tx) error {
-			tx.Do(ctx, "mget", "missing", "stock")
-			tx.Do(ctx, "SEQNEXT", "invoices")
-			tx.Set(ctx, "order", "other")
-			return helper(tx.Context())
-		})
-		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "use its tx") {
-			t.Errorf("%s: %v", name, err)
-		}
-		expect(t, c, `$"9"`, "GET", "stock")
+	direct := func(line string) helper {
+		return func(ctx context.Context) error { return errorOf(pool.Do(ctx, parse(line)...)) }
 	}
-	do(t, c, "SET", "taken", "0")
-	err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error { // The write precedes the key's first use.
-		if taken, err := pool.Do(tx.Context(), "INCR", "taken"); err != nil || taken.Int > 1 {
-			return err
+	nested := func(line string) helper {
+		return func(ctx context.Context) error {
+			return pool.TxnWith(ctx, patientTxn, func(tx *kahuna.Tx) error { return errorOf(tx.Do(ctx, parse(line)...)) })
 		}
-		return errorOf(tx.Set(t.Context(), "taken", "0"))
+	}
+	// check makes the attempt and the other client run the command shared.
+	check := func(name string, refused, pessimistic bool, shared string, helpers ...helper) {
+		t.Helper()
+		do(t, c, "MSET", stock, "9", stock+"2", "9", "other", "9")
+		attempts, allowed := 0, errors.New("allowed")
+		err := pool.TxnWith(t.Context(), kahuna.TxnOptions{Timeout: time.Minute, Pessimistic: pessimistic}, func(tx *kahuna.Tx) error {
+			attempts++
+			if err := helpers[attempts-1](tx.Context()); err != nil {
+				return err
+			}
+			if attempts == 2 {
+				return allowed
+			}
+			tx.Do(t.Context(), parse(shared)...)
+			tx.Set(t.Context(), "order", "other")
+			do(t, c, parse(shared)...)
+			return nil
+		})
+		want := map[bool]string{true: "that write remains", false: "allowed"}[refused]
+		if attempts != 2 || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: attempt %d returned %v", name, attempts, err)
+		}
+	}
+	for name, via := range map[string]func(string) helper{"direct": direct, "nested": nested} {
+		check(name, true, false, "INCR @", via("decrby @ 5"), via("decrby @ 5"))
+		expect(t, c, `$"5"`, "GET", stock)
+		check(name+" sequence", true, false, "SEQNEXT @", via("SEQNEXT @"), via("SEQNEXT @"))
+		check(name+" IDEM", false, false, "SEQNEXT @", via("SEQNEXT @"), via("SEQNEXT @ IDEM a"))
+		check(name+" missing", false, false, "DEL @", via("SET @ 1"), via("SET @ 1"))
+		for _, line := range []string{
+			"GET @", "SET other @", "SET @2 1", "SET @ 1 NX", "KSET @ 1 IFEQ none", "KSET @ 1 IFREV 0", "KSET @ 1 IFTS 1", "SEQNEXT @", "DEL @",
+		} {
+			check(name+" twice "+line, false, false, "INCR @", via(line), via(line))
+			check(name+" first "+line, false, false, "INCR @", via(line), via("DECR @"))
+			check(name+" second "+line, false, false, "INCR @", via("DECR @"), via(line))
+		}
+	}
+	compareAndSet := func(ctx context.Context) error {
+		old, _ := pool.Get(ctx, stock)
+		return errorOf(pool.Set(ctx, stock, strconv.FormatInt(old.Revision, 10), kahuna.IfRevision(old.Revision)))
+	}
+	next := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Next(ctx)) }
+	reserve := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Reserve(ctx, 2)) }
+	script := nested("EVAL redis.call('DECR',KEYS[1]) 1 @")
+	check("Set", true, false, "INCR @", compareAndSet, compareAndSet)
+	check("Sequence", true, false, "SEQNEXT @", next, reserve)
+	check("script", true, false, "INCR @", script, script)
+	check("before a pessimistic lock", false, true, "INCR @", script, script)
+
+	err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error {
+		tx.Get(t.Context(), stock)
+		return compareAndSet(tx.Context())
 	})
-	if err == nil || !strings.Contains(err.Error(), "use its tx") {
-		t.Errorf("the second attempt returned %v", err)
-	}
-	check("Set", true, func(ctx context.Context) error { return errorOf(pool.Set(ctx, "stock", "8")) })
-	check("Next", true, func(ctx context.Context) error { return errorOf(pool.Sequence("invoices").Next(ctx)) })
-	for line, refused := range map[string]bool{
-		"decr stock": true, "MSET x 1 stock 1": true, "SEQNEXT invoices": true,
-		"GET stock": false, "SET other stock": false, "SET stock 1 NX": false, "SEQNEXT stock": false, "DEL missing": false, "PUBLISH stock x": false,
-	} {
-		check(line, refused, func(ctx context.Context) error { return errorOf(pool.Do(ctx, strings.Fields(line)...)) })
-		check("nested "+line, refused, func(ctx context.Context) error {
-			return pool.TxnWith(ctx, patientTxn, func(tx *kahuna.Tx) error { return errorOf(tx.Do(ctx, strings.Fields(line)...)) })
-		})
+	if err != nil {
+		t.Errorf("the first write of a used key returned %v", err)
 	}
 }
