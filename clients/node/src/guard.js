@@ -1,125 +1,61 @@
 // The refusal of writes that a transaction's function would repeat.
 //
 // If the function writes one of its transaction's keys outside that transaction, the write commits at once and makes the
-// attempt conflict. Each further attempt would do the same.
+// attempt conflict. Later attempts must not change that key in this way again. In doubt, the guard allows a write.
 
 import { callerMarks, mayBeMarked, runMarkedFunction } from "./caller.js";
-import { ServerError } from "./errors.js";
-import { Request } from "./request.js";
+import { fields, Request } from "./request.js";
 
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./pool.js").Pool} Pool */
+/** @typedef {{kind: "key" | "sequence", text: Buffer}} Name */
 
-/** @type {(arg: Value) => string} */
-const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg))).toString("latin1");
-/** @type {(command: Value[]) => boolean} */
-const concernsLocks = ([name]) => /^(LOCK|UNLOCK|LEASE)/.test(String(name));
-/** @type {(command: Value[]) => boolean} */
-const concernsSequence = ([name]) => String(name).startsWith("SEQ");
-/** @type {(command: Value[], first: number) => string[]} */
-const optionsOf = (command, first) => command.slice(first).map((arg) => String(arg).toUpperCase());
+/**
+ * A successful request outside the transaction.
+ * @typedef {object} Write
+ * @property {Name[]} names
+ * @property {number} position the number of the attempt's commands before it
+ * @property {bigint} [commit] the timestamp of a nested transaction, which may only have read its keys
+ */
+
+/** How much of a name an error reply shows. */
+const QUOTED_BYTES = 128;
+
+/** @type {(arg: Value) => Buffer} */
+const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg)));
+/** @type {(names: Name[], name: Name) => boolean} */
+const includes = (names, { kind, text }) => names.some((other) => other.kind === kind && other.text.equals(text));
+/** @type {(name: Name, error: string) => boolean} */
+const isNamedBy = ({ kind, text }, error) => error.startsWith(`CONFLICT ${kind} '${text.toString("utf8", 0, QUOTED_BYTES).replace(/[\r\n]/g, " ")}' `);
+/** @type {(name: Name) => TypeError} */
+const refusal = ({ kind, text }) =>
+  new TypeError(
+    `an earlier attempt wrote ${kind} ${JSON.stringify(String(text))} outside its transaction and then conflicted; ` +
+      "that write remains, and this repetition was refused; use its tx instead, or write after it has ended",
+  );
 
 /**
  * @param {Value[]} command
- * @returns {boolean}
+ * @returns {Name[]} the names that it may write each time that it runs; any argument may be a key
  */
-function takesEffectOnce(command) {
-  const name = String(command[0]);
-  if (name === "SET" || name === "KSET") return optionsOf(command, 3).some((word, i, all) => word === "NX" || (word === "IFREV" && all[i + 1] === "0"));
-  if (name === "SEQNEXT") return optionsOf(command, 2).includes("IDEM");
-  if (name === "GETEX") return command.length === 2;
-  return /^([MH]?SETNX|SEQCREATE)$/.test(name);
+function candidates([command, ...args]) {
+  if (command !== "SEQNEXT") return args.map((arg) => ({ kind: "key", text: bytesOf(arg) }));
+  const idempotent = args.slice(1).some((option) => String(option).toUpperCase() === "IDEM");
+  return idempotent ? [] : [{ kind: "sequence", text: bytesOf(args[0]) }];
 }
 
-/**
- * @param {Value[]} command
- * @returns {boolean}
- */
-function alwaysChanges(command) {
-  const name = String(command[0]);
-  if (name === "SET" || name === "KSET") return !optionsOf(command, 3).some((word) => /^IF(EQ|NE|REV|TS)$/.test(word));
-  return /^(H?INCR|DECR|MSET|[LR]PUSH|XADD|SEQNEXT)/.test(name);
-}
-
-/**
- * @param {Pool} pool
- * @param {Value[]} command
- * @returns {Promise<{key: Value, written: boolean}[]>} its keys, and whether it may write each
- */
-async function keysOf(pool, command) {
-  const written = command[0] === "KSET" || command[0] === "KDEL";
-  if (!written && command[0] !== "KGET") {
-    try {
-      /** @type {[Buffer, Buffer[]][]} */
-      const keys = await new Request(pool).run("read", ["COMMAND", "GETKEYSANDFLAGS", ...command]);
-      return keys.map(([key, flags]) => ({ key, written: !flags.map(String).includes("RO") }));
-    } catch (error) {
-      if (!(error instanceof ServerError)) throw error;
-      if (!error.message.startsWith("NOPERM")) return []; // the command has no keys
-    }
-  }
-  return [{ key: command[1], written }];
-}
-
-/** The commands of one attempt. It asks for the keys of a command only if an argument recurs. */
-class Usage {
-  /** @type {Value[][]} */
-  unindexed = [];
-  /**
-   * For each argument, one command for each name and position with which it has occurred.
-   * @type {Map<string, Map<string, Value[]>>}
-   */
-  #byArgument = new Map();
-  /** @type {Map<Value[], Set<string>>} */
-  #keys = new Map();
-
-  /**
-   * @param {Pool} pool
-   * @param {Value[]} command
-   * @returns {Promise<Value[]>} the used keys or sequences that another command may write
-   */
-  async writtenBy(pool, command) {
-    for (const used of this.unindexed.splice(0)) {
-      for (const [position, arg] of used.slice(1).map(bytesOf).entries()) {
-        const commands = this.#byArgument.get(arg) ?? new Map();
-        this.#byArgument.set(arg, commands.set(`${used[0]} ${position}`, used));
-      }
-    }
-    if (!command.slice(1).some((arg) => this.#byArgument.has(bytesOf(arg)))) return [];
-    const names = [];
-    for (const { key, written } of await keysOf(pool, command)) {
-      if (written && (await this.#has(pool, bytesOf(key), concernsSequence(command)))) names.push(key);
-    }
-    return names;
-  }
-
-  /**
-   * @param {Pool} pool
-   * @param {string} name the result of bytesOf
-   * @param {boolean} sequence
-   * @returns {Promise<boolean>}
-   */
-  async #has(pool, name, sequence) {
-    for (const used of this.#byArgument.get(name)?.values() ?? []) {
-      const keys = this.#keys.get(used) ?? new Set((await keysOf(pool, used)).map(({ key }) => bytesOf(key)));
-      this.#keys.set(used, keys);
-      if (concernsSequence(used) === sequence && keys.has(name)) return true;
-    }
-    return false;
-  }
-}
-
-/** Compares the attempts of one transaction with the commands that its function sends around it. */
+/** Finds the outside writes that have made the attempts of one transaction conflict. */
 export class Guard {
+  /** @type {Value[][]} those of the attempt */
+  commands = [];
   #pool;
+  #outer;
   #running = false;
   #start = 0n;
-  #usage = new Usage();
-  /**
-   * This attempt's certain writes outside the transaction.
-   * @type {Value[][]}
-   */
-  #outside = [];
+  /** @type {Write[]} those of the attempt */
+  #writes = [];
+  /** @type {Name[]} the names whose outside writes have caused a conflict */
+  #causes = [];
 
   /**
    * @param {Pool} pool
@@ -127,7 +63,7 @@ export class Guard {
    */
   constructor(pool, outer) {
     this.#pool = pool;
-    this.outer = outer;
+    this.#outer = outer;
   }
 
   /**
@@ -137,107 +73,113 @@ export class Guard {
    * @returns {Promise<T>}
    */
   async run(start, work) {
+    this.clear();
     this.#start = start;
     this.#running = true;
     try {
-      return await runMarkedFunction([...this.outer, this], work);
+      return await runMarkedFunction([...this.#outer, this], work);
     } finally {
       this.#running = false;
     }
   }
 
   /**
-   * Notes a command of the transaction.
-   * @param {Value[]} command
-   * @returns {void}
-   */
-  record(command) {
-    const historical = command[0] === "KGET" && optionsOf(command, 2).includes("ASOF");
-    if (!historical && !concernsLocks(command)) this.#usage.unindexed.push(command);
-  }
-
-  /**
-   * Forgets the commands. A connection that the function has opened keeps the guard in its context.
+   * Forgets the attempt. A connection that the function has opened keeps the guard in its context.
    * @returns {void}
    */
   clear() {
-    this.#usage = new Usage();
-    this.#outside = [];
+    this.commands = [];
+    this.#writes = [];
   }
 
   /**
-   * Finds the writes that preceded their key's first use, and makes the next attempt refuse them.
-   * @param {boolean} optimisticConflict
+   * Notes the name in the attempt's error, if an outside write of it has caused that error.
+   * @param {string} error
+   * @param {boolean} [pessimistic]
    * @returns {Promise<void>}
    */
-  async prepareRetry(optimisticConflict) {
-    const usage = this.#usage;
-    const outside = optimisticConflict ? this.#outside : [];
-    this.clear();
-    for (const command of outside) {
-      for (const name of await this.#existing(usage, command)) this.record([concernsSequence(command) ? "SEQGET" : "KGET", name]);
+  async findCause(error, pessimistic) {
+    for (const { names, position, commit } of this.#writes) {
+      for (const name of names) {
+        if (!isNamedBy(name, error) || includes(this.#causes, name)) continue;
+        // A pessimistic attempt sees the writes that precede its lock.
+        const commands = pessimistic ? this.commands.slice(0, position) : this.commands;
+        const used = commands.some(([, ...args]) => args.some((arg) => name.text.equals(bytesOf(arg))));
+        if (!used) continue;
+        const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
+        if (changed) this.#causes.push(name);
+      }
     }
   }
 
   /**
-   * @param {Usage} usage
-   * @param {Value[]} command
-   * @returns {Promise<Value[]>} the result of writtenBy, without the keys that were missing when the attempt began
+   * @param {Name} key
+   * @param {bigint} at
+   * @returns {Promise<{timestamp?: bigint, revision?: bigint}>} no fields if the key is missing or unreadable
    */
-  async #existing(usage, command) {
-    const names = [];
-    for (const name of await usage.writtenBy(this.#pool, command)) {
-      if (concernsSequence(command) || (await this.#existed(name))) names.push(name);
-    }
-    return names;
+  async #version(key, at) {
+    const reply = await new Request(this.#pool).run("read", ["KGET", key.text, "META", "ASOF", at]).catch(() => null);
+    return fields(reply ?? []);
   }
 
   /**
-   * @param {Value} key
-   * @returns {Promise<boolean>}
+   * @param {Name} name
+   * @param {Value} [ifRevision]
+   * @returns {Promise<boolean>} whether a write would repeat a cause; one that creates its key or fails its condition does not
    */
-  async #existed(key) {
-    try {
-      return (await new Request(this.#pool).run("read", ["KGET", key, "META", "ASOF", this.#start])) !== null;
-    } catch (error) {
-      if (error instanceof ServerError) return true;
-      throw error;
+  async #repeats(name, ifRevision) {
+    if (!includes(this.#causes, name)) return false;
+    if (name.kind === "sequence") return true;
+    const { revision } = await this.#version(name, this.#start);
+    return revision !== undefined && String(ifRevision ?? revision) === String(revision);
+  }
+
+  /** @type {(guards: Guard[], pool: Pool) => Guard[]} */
+  static #active = (guards, pool) => guards.filter((guard) => guard.#pool === pool && guard.#running);
+
+  /**
+   * Throws a refusal if the commit would repeat a write that has made a surrounding transaction conflict.
+   * @param {(key: Buffer) => Promise<boolean>} hasWritten
+   * @returns {Promise<void>}
+   */
+  async checkCommit(hasWritten) {
+    for (const guard of Guard.#active(this.#outer, this.#pool)) {
+      for (const name of guard.#causes) {
+        const suspect = includes(this.commands.flatMap(candidates), name) && (await guard.#repeats(name));
+        if (suspect && (name.kind === "sequence" || (await hasWritten(name.text)))) throw refusal(name);
+      }
     }
   }
 
   /**
-   * Returns the keys that a command must not write, because the transactions around it have used them.
-   * @param {Guard[]} guards
+   * Tells the surrounding transactions of the commit.
+   * @param {bigint} commit its timestamp
+   * @returns {void}
+   */
+  recordCommit(commit) {
+    for (const guard of Guard.#active(this.#outer, this.#pool)) {
+      guard.#writes.push({ names: this.commands.flatMap(candidates), position: guard.commands.length, commit });
+    }
+  }
+
+  /**
+   * Calls send for a KSET or SEQNEXT that belongs to no transaction, or throws its refusal.
    * @param {Pool} pool
-   * @param {Value[]} command
-   * @returns {Promise<Value[]>}
+   * @param {Value[]} command IFREV must be its first option
+   * @param {() => Promise<any>} send
+   * @returns {Promise<any>}
    */
-  static async conflictingKeys(guards, pool, command) {
-    if (concernsLocks(command) || takesEffectOnce(command)) return [];
-    const keys = [];
-    for (const guard of guards.filter((guard) => guard.#pool === pool && guard.#running)) {
-      if (alwaysChanges(command)) guard.#outside.push(command);
-      keys.push(...(await guard.#existing(guard.#usage, command)));
+  static async send(pool, command, send) {
+    if (!mayBeMarked()) return send();
+    const guards = Guard.#active(await callerMarks(), pool);
+    const [name] = candidates(command.slice(0, 2));
+    for (const guard of guards) {
+      if (await guard.#repeats(name, command[3] === "IFREV" ? command[4] : undefined)) throw refusal(name);
     }
-    return keys;
+    const reply = await send();
+    if (reply !== null) {
+      for (const guard of guards) guard.#writes.push({ names: [name], position: guard.commands.length });
+    }
+    return reply;
   }
-}
-
-/** @type {(key: Value) => TypeError} */
-export const refusal = (key) =>
-  new TypeError(
-    `the surrounding transaction uses ${JSON.stringify(String(key))}, so this write could conflict with each of its attempts; use its tx instead, or write after it has ended`,
-  );
-
-/**
- * Calls send for a write that belongs to no transaction, or throws its refusal.
- * @param {Pool} pool
- * @param {Value[]} command
- * @param {() => Promise<any>} send
- * @returns {Promise<any>}
- */
-export async function guarded(pool, command, send) {
-  const keys = mayBeMarked() ? await Guard.conflictingKeys(await callerMarks(), pool, command) : [];
-  if (keys.length > 0) throw refusal(keys[0]);
-  return send();
 }

@@ -1,7 +1,7 @@
 // Keys and watches.
 
 import { ConditionError } from "./errors.js";
-import { guarded } from "./guard.js";
+import { Guard } from "./guard.js";
 import { checkOptions, fields, Request } from "./request.js";
 
 
@@ -131,7 +131,7 @@ export class Keys extends Keyspace {
   constructor(pool) {
     super((effect, args, signal) => {
       const send = () => new Request(pool, { signal }).run(effect, args);
-      return effect === "write" ? guarded(pool, args, send) : send();
+      return args[0] === "KSET" ? Guard.send(pool, args, send) : send();
     });
     this.#pool = pool;
   }

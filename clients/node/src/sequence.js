@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { UncertainError } from "./errors.js";
-import { guarded } from "./guard.js";
+import { Guard } from "./guard.js";
 import { checkOptions, Request } from "./request.js";
 
 /**
@@ -100,7 +100,7 @@ export class Sequence {
     const command = ["SEQNEXT", this.#name, ...args];
     const send = () => new Request(this.#pool, { signal }).run("idempotent", [...command, "IDEM", key]);
     try {
-      return await (options.key === undefined ? guarded(this.#pool, command, send) : send());
+      return await (options.key === undefined ? Guard.send(this.#pool, command, send) : send());
     } catch (error) {
       if (!(error instanceof UncertainError)) throw error;
       throw new UncertainError(`${error.message}; repeat the call with the key ${JSON.stringify(key)} to leave no gap`, { cause: error.cause });

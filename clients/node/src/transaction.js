@@ -4,7 +4,7 @@ import { types } from "node:util";
 import { callerMarks, mayBeMarked } from "./caller.js";
 import { now } from "./clock.js";
 import { ConditionError, ConflictError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
-import { Guard, refusal } from "./guard.js";
+import { Guard } from "./guard.js";
 import { Keyspace } from "./keys.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, TRANSACTION_TIMEOUT_MS } from "./pool.js";
@@ -181,9 +181,9 @@ export class Attempt {
     return this.#failure instanceof UnavailableError;
   }
 
-  /** @returns {boolean} whether the attempt was aborted, and another one may succeed */
-  get repeatable() {
-    return this.#failure instanceof ConflictError || this.unavailable;
+  /** @returns {ConflictError | undefined} */
+  get conflict() {
+    return this.#failure instanceof ConflictError ? this.#failure : undefined;
   }
 
   /**
@@ -258,9 +258,9 @@ export class Attempt {
    * @returns {Promise<any>}
    */
   async send(args) {
-    this.#guard.record(args);
+    this.#guard.commands.push(args);
     try {
-      return await (this.#guard.outer.length > 0 ? this.#exchangeNested(args) : this.#exchange(args));
+      return await this.#exchange(args);
     } catch (error) {
       this.#signal.throwIfAborted();
       throw error instanceof UncertainError ? aborted(error) : error;
@@ -268,28 +268,12 @@ export class Attempt {
   }
 
   /**
-   * Is like #exchange, but refuses a write that a surrounding transaction would repeat.
-   * @param {Value[]} args
-   * @returns {Promise<any>}
+   * @param {Buffer} key
+   * @param {bigint} start
+   * @returns {Promise<boolean>} whether the attempt has changed a key that still exists; such a key has the attempt's timestamp
    */
-  async #exchangeNested(args) {
-    const keys = await Guard.conflictingKeys(this.#guard.outer, this.#pool, args);
-    if (keys.length > 0 && !String(args[0]).startsWith("EVAL")) throw refusal(keys[0]);
-    const before = await this.#versions(keys); // A script may only read them.
-    const reply = await this.#exchange(args);
-    const changed = (await this.#versions(keys)).findIndex((version, i) => version !== before[i]);
-    if (changed >= 0) throw refusal(keys[changed]);
-    return reply;
-  }
-
-  /**
-   * @param {Value[]} keys
-   * @returns {Promise<(bigint | undefined)[]>}
-   */
-  async #versions(keys) {
-    const versions = [];
-    for (const key of keys) versions.push(fields((await this.#exchange(["KGET", key, "META"])) ?? []).timestamp);
-    return versions;
+  async #hasWritten(key, start) {
+    return fields((await this.send(["KGET", key, "META"])) ?? []).timestamp === start;
   }
 
   /**
@@ -306,12 +290,13 @@ export class Attempt {
   /**
    * Sends COMMIT or ROLLBACK. The pool gets the connection back only if the transaction has certainly ended.
    * @param {string} command
-   * @returns {Promise<void>}
+   * @returns {Promise<any>}
    */
   async #end(command) {
     try {
-      await this.#exchange([command]);
+      const reply = await this.#exchange([command]);
       this.#request.unpin(true);
+      return reply;
     } catch (error) {
       this.#request.unpin(error instanceof ConflictError);
       throw error;
@@ -324,7 +309,9 @@ export class Attempt {
    */
   async #commit(start) {
     try {
-      await this.#end("COMMIT");
+      await this.#guard.checkCommit((key) => this.#hasWritten(key, start));
+      const timestamp = await this.#end("COMMIT");
+      this.#guard.recordCommit(timestamp);
     } catch (error) {
       if (error instanceof UncertainError && (await this.#hasCommitted(start, error))) return;
       this.#failure = error instanceof UncertainError ? aborted(error) : error;
@@ -380,8 +367,8 @@ export async function transact(pool, work, options) {
         return await attempt.run(work, begin, deadline);
       } catch (error) {
         // The function may have wrapped or replaced the error, or got it from another request.
-        if (!attempt.repeatable) throw error;
-        await guard.prepareRetry(!attempt.unavailable && !pessimistic);
+        if (!attempt.conflict && !attempt.unavailable) throw error;
+        if (attempt.conflict) await guard.findCause(attempt.conflict.message, pessimistic);
         if (extensible && attempt.unavailable) {
           extensible = false;
           deadline = now() + totalTimeoutMs;

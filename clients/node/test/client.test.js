@@ -272,62 +272,87 @@ test("an asserted transaction ends with its hold", async () => {
   assert.equal(await client.transaction((tx) => tx.call("ZCOUNT", name, -Infinity, 1.5)), 1n);
 });
 
-test("a function repeats no write", async () => {
-  const [stock, missing, other, invoices] = Array.from({ length: 4 }, () => randomUUID());
-  const hold = await client.mutex(stock, LONG).acquire();
-  const order = (helper, pessimistic) => {
+/** Returns a key of which CONFLICT shows only a part, and functions that use it. */
+function shop() {
+  const other = randomUUID();
+  const stock = `${other}it's\r\n ${"é".repeat(70)}`;
+  const take = async () => {
+    const { revision } = await client.get(stock);
+    await client.set(stock, revision, { ifRevision: revision });
+  };
+  // Each attempt begins with the next helper. Another client makes all but the last conflict on the stock.
+  const contend = async (helpers, { shared = "INCR", pessimistic } = {}) => {
     const work = async (tx) => {
-      await Promise.all([tx.call("MGET", missing, stock), tx.call("SEQNEXT", invoices), tx.get(other, { at: tx.start }), tx.set(`${stock}/order`, other)]);
+      await helpers.shift()();
+      if (helpers.length === 0) return;
+      await tx.call(shared, stock);
+      await tx.set(`${other}/order`, other);
+      await operator.call(shared, stock);
+    };
+    await client.set(stock, 9);
+    await client.transaction(work, { pessimistic });
+    assert.deepEqual(helpers, []);
+  };
+  return { other, stock, take, contend };
+}
+
+const nested = (...command) => () => client.transaction((tx) => tx.call(...command));
+
+test("a function writes once outside its transaction", async () => {
+  const { stock, take, contend } = shop();
+  const check = async (helper, pessimistic) => {
+    const before = await client.set(stock, 9);
+    let attempts = 0;
+    const work = async (tx) => {
+      assert(attempts++ < 2);
+      await tx.call("INCR", stock);
       await helper();
     };
-    return client.transaction(work, { pessimistic });
+    await assert.rejects(client.transaction(work, { pessimistic, timeoutMs: PATIENCE_MS }), /that write remains/);
+    assert.equal((await client.get(stock)).revision, before + 1n);
   };
-  const nested = (...command) => () => client.transaction((tx) => tx.call(...command));
-  const script = ["EVAL", "return redis.call(ARGV[1], KEYS[1])", 1, stock];
-  await operator.mset(stock, 9, other, 0);
   for (const helper of [
-    () => hold.set(stock, 8),
-    async () => client.delete(stock),
+    take,
     () => Promise.all([sleep(1).then(async () => (async () => client.set(stock, 8))())]).finally(() => {}),
-    () => client.sequence(invoices).next(),
-    nested("MSET", other, 1, Buffer.from(stock), 8),
-    nested(...script, "DECR"),
+    nested("EVAL", "redis.call('DECR', KEYS[1])", 1, Buffer.from(stock)),
   ]) {
-    for (const pessimistic of [false, true]) await assert.rejects(order(helper, pessimistic), /use its tx/);
+    await check(helper);
+    await assert.rejects(contend([helper, helper]), /that write remains/);
+    await client.transaction(async (tx) => [await tx.get(stock), await helper()]);
   }
+  await check(take, true);
+  for (const helper of [() => client.sequence(stock).next(), nested("SEQNEXT", stock)]) {
+    await assert.rejects(contend([helper, helper], { shared: "SEQNEXT" }), /wrote sequence/);
+  }
+});
+
+test("other requests are no cause of a conflict and no repetition", async () => {
+  const { other, stock, take, contend } = shop();
   for (const helper of [
     () => client.set(other, stock),
-    async () => (await client.get(missing)) ?? client.set(missing, 1),
+    () => client.set(`${stock}2`, 1),
+    () => client.delete(stock),
     () => assert.rejects(client.set(stock, 0, { ifRevision: 0n }), ConditionError),
+    () => new Promise((done, fail) => setTimeout(() => take().then(() => done(), fail))), // A timer inherits the context.
     () => client.sequence(stock).next(),
     nested("GET", stock),
-    nested("PUBLISH", stock, 1),
-    nested(...script, "GET"),
+    nested("SETNX", stock, 1),
   ]) {
-    await order(helper);
+    await contend([helper, helper, take, helper]);
   }
-  assert.equal(await operator.get(stock), "9");
-  await assert.rejects(client.transaction(async (tx) => [await nested("DECR", stock)(), await tx.get(stock), await tx.set(other, 1)]), /use its tx/);
-  assert.equal(await operator.get(stock), "8");
-
-  let wake;
-  const otherTask = new Promise((resolve) => (wake = resolve)).then(() => client.set(stock, 7));
-  await order(() => {
-    wake();
-    return otherTask;
-  });
-  assert.equal(await operator.get(stock), "7");
-  let queued; // A timer, or a job of a shared queue, inherits the function's context.
-  await order(() => (queued ??= new Promise((done) => setTimeout(() => client.set(stock, 6).catch(() => {}).then(() => done())))));
-  assert.equal(await operator.get(stock), "6");
+  await contend([take, () => client.set(stock, 1)], { shared: "DEL" });
+  await contend([take, take], { pessimistic: true });
+  for (const helper of [() => client.sequence(stock).next({ key: "a" }), nested("SEQNEXT", stock, "idem", "b")]) {
+    await contend([helper, helper], { shared: "SEQNEXT" });
+  }
 
   let finish; // Another transaction awaits a job that runs in the function's context.
   const waiting = client.transaction(() => new Promise((resolve, reject) => (finish = [resolve, reject])));
   await until(() => finish);
-  let started;
-  await order(() => {
-    started ??= client.set(stock, 5).then(...finish);
+  const job = () => {
+    client.set(stock, 5).then(...finish);
     return new Promise((done) => waiting.finally(() => done()));
-  });
+  };
+  await contend([take, job]);
   assert.equal(await operator.get(stock), "5");
 });

@@ -18,6 +18,7 @@ import time
 import unittest
 import uuid
 import warnings
+from collections.abc import Callable
 from unittest import mock
 
 import redis
@@ -77,67 +78,6 @@ class Threads(unittest.TestCase):
         self.assertRaises(kahuna.LostError, self.client.transaction, work)
         self.assertEqual(self.client.transaction(lambda tx: tx.call("ZCOUNT", self.name, float("-inf"), 1.5)), 1)
 
-    def test_signal_handler_may_write_during_a_transaction(self):
-        def drain(number, frame):
-            del number, frame
-            self.client.set(self.name, "draining")
-
-        def work(tx):
-            if tx.get(self.name).text == "running":
-                signal.raise_signal(signal.SIGUSR1)
-                tx.set(self.name, "busy")
-
-        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
-        for handler in (drain, functools.partial(lambda *_: drain(0, None))):
-            signal.signal(signal.SIGUSR1, handler)
-            self.client.set(self.name, "running")
-            self.client.transaction(work)
-            self.assertEqual(self.client.get(self.name).text, "draining")
-
-    def test_function_repeats_no_write(self):
-        client, stock, hold = self.client, self.name, self.lock.acquire()
-        missing, other, invoices = stock + "missing", stock + "other", stock + "invoices"
-
-        def order(helper, pessimistic=False):
-            def work(tx):
-                tx.call("MGET", missing, stock)
-                tx.call("SEQNEXT", invoices)
-                tx.get(other, at=tx.start)
-                tx.set(stock + "order", other)
-                helper()
-
-            client.transaction(work, pessimistic=pessimistic)
-
-        def nested(*command):
-            return lambda: client.transaction(lambda tx: tx.call(*command))
-
-        script = "EVAL", "return redis.call(ARGV[1], KEYS[1])", 1, stock
-        operator("MSET", stock, 9, other, 0)
-        for helper in (
-            lambda: hold.set(stock, 8),
-            lambda: client.delete(stock),
-            client.sequence(invoices).next,
-            nested("MSET", other, 1, stock.encode(), 8),
-            nested(*script, "DECR"),
-            nested("EVAL", "redis.call('EXPIRE', KEYS[1], 99)", 1, stock),
-        ):
-            for pessimistic in False, True:
-                self.assertRaisesRegex(RuntimeError, "use its tx", order, helper, pessimistic)
-        for helper in (
-            lambda: client.set(other, stock),
-            lambda: client.get(missing) or client.set(missing, 1),
-            lambda: self.assertRaises(kahuna.ConditionError, client.set, stock, 0, if_revision=0),
-            client.sequence(stock).next,
-            nested("GET", stock),
-            nested("PUBLISH", stock, 1),
-            nested(*script, "GET"),
-        ):
-            order(helper)
-        self.assertEqual(client.get(stock).text, "9")
-        with self.assertRaisesRegex(RuntimeError, "use its tx"):
-            client.transaction(lambda tx: (nested("DECR", stock)(), tx.get(stock), tx.set(other, 1)))
-        self.assertEqual(client.get(stock).text, "8")
-
     def test_conflicts_with_others_cause_no_refusal(self):
         def work(tx):
             attempt = operator("INCR", self.name + "attempts")
@@ -153,31 +93,6 @@ class Threads(unittest.TestCase):
 
         operator("SADD", self.name, "member")
         self.assertEqual(self.client.transaction(work), 6)
-
-    def test_keys_of_a_command_are_requested_once(self):
-        def work(tx):
-            tx.call("RPUSH", self.name + "list", *[self.name] * 100)
-            self.client.set(self.name, 1)
-
-        with mock.patch("kahuna._guard._keys_of", wraps=kahuna._guard._keys_of) as keys_of:
-            self.client.transaction(work)
-        self.assertEqual(keys_of.call_count, 2)
-
-    def test_other_threads_and_tasks_may_write(self):
-        async def main():
-            async def work(tx):
-                await tx.get(self.name)
-                await asyncio.create_task(client.set(self.name, 2))
-                await client.transaction(lambda inner: asyncio.gather(inner.set(self.name, 3)))
-
-            async with kahuna.aio.Client(ADDR, timeout=PATIENCE) as client:
-                await client.transaction(work)
-
-        self.client.set(self.name, 0)
-        in_thread = asyncio.to_thread(self.client.set, self.name, 1)  # which inherits the context
-        self.client.transaction(lambda tx: (tx.get(self.name), asyncio.run(in_thread)))
-        self.assertRaisesRegex(RuntimeError, "use its tx", asyncio.run, main())
-        self.assertEqual(self.client.get(self.name).text, "2")
 
     def test_transaction_commits_only_finished_work(self) -> None:
         def interrupted(tx: kahuna.Transaction) -> None:
@@ -441,6 +356,113 @@ def timestamp_with_full_executor(address, **options):
             done.set()
 
     return asyncio.run(main())
+
+
+Helper = Callable[[], object]
+
+
+class OutsideWrites(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, db=3))
+        self.rival = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, db=3))
+        self.other = uuid.uuid4().hex
+        self.stock = self.other + "it's\r\n\udcff" + "é" * 70  # CONFLICT shows only a part of it
+        self.client.set(self.stock, 9)
+
+    def nested(self, *command: str | int) -> Helper:
+        return lambda: self.client.transaction(lambda tx: tx.call(*command))
+
+    def take(self) -> None:
+        old = self.client.get(self.stock)
+        self.client.set(self.stock, int(old.text) - 1, if_revision=old.revision)
+
+    def contend(self, *helpers: Helper, shared: str = "INCR", pessimistic: bool = False) -> None:
+        """Begin each attempt with the next helper. Another client makes all but the last conflict on the stock."""
+        left = list(helpers)
+
+        def work(tx: kahuna.Transaction) -> None:
+            left.pop(0)()
+            if left:
+                tx.call(shared, self.stock)
+                tx.set(self.other + "order", self.other)
+                self.rival.transaction(lambda rival: rival.call(shared, self.stock))
+
+        self.client.set(self.stock, 9)
+        self.client.transaction(work, pessimistic=pessimistic)
+        self.assertEqual(left, [])
+
+    def test_first_write_is_allowed(self) -> None:
+        def refresh(tx: kahuna.Transaction) -> None:
+            if tx.get(self.stock).text == "9":
+                self.take()
+            tx.set(self.other, 1)
+
+        self.client.transaction(refresh)
+        self.client.transaction(lambda tx: (tx.get(self.stock), self.take()))
+        self.assertEqual(self.client.get(self.stock).text, "7")
+
+    def test_repetition_is_refused(self) -> None:
+        def check(helper: Helper, pessimistic: bool = False) -> None:
+            def work(tx: kahuna.Transaction) -> None:
+                self.assertIsNotNone(next(attempts, None))
+                tx.call("INCR", self.stock)
+                helper()
+
+            attempts = iter(range(2))
+            before = self.client.get(self.stock).revision
+            with self.assertRaisesRegex(RuntimeError, "that write remains"):
+                self.client.transaction(work, pessimistic=pessimistic, timeout=PATIENCE)
+            self.assertEqual(self.client.get(self.stock).revision, before + 1)
+
+        script = self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock)
+        for helper in self.take, lambda: self.client.set(self.stock, 8), script:
+            check(helper)
+            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper)
+        check(self.take, pessimistic=True)
+        for helper in self.client.sequence(self.stock).next, self.nested("SEQNEXT", self.stock):
+            self.assertRaisesRegex(RuntimeError, "wrote sequence", self.contend, helper, helper, shared="SEQNEXT")
+
+    def test_other_requests_are_no_cause_and_no_repetition(self) -> None:
+        client, stock = self.client, self.stock
+        for helper in (
+            lambda: client.set(self.other, stock),
+            lambda: client.set(stock + "2", 1),
+            lambda: client.delete(stock),
+            lambda: self.assertRaises(kahuna.ConditionError, client.set, stock, 0, if_revision=0),
+            lambda: asyncio.run(asyncio.to_thread(self.take)),  # which inherits the context
+            client.sequence(stock).next,
+            self.nested("GET", stock),
+            self.nested("SETNX", stock, 1),
+        ):
+            self.contend(helper, helper, self.take, helper)
+        self.contend(self.take, lambda: client.set(stock, 1), shared="DEL")
+        self.contend(self.take, self.take, pessimistic=True)
+        for helper in lambda: client.sequence(stock).next(key="a"), self.nested("SEQNEXT", stock, "idem", "b"):
+            self.contend(helper, helper, shared="SEQNEXT")
+
+    def test_signal_handler_may_write(self) -> None:
+        def tick(number: int, frame: object) -> None:
+            del number, frame
+            self.take()
+
+        interrupt = functools.partial(signal.raise_signal, signal.SIGUSR1)
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
+        for handler in (tick, functools.partial(lambda *_: tick(0, None))):
+            signal.signal(signal.SIGUSR1, handler)
+            self.contend(interrupt, self.take, interrupt)
+
+    def test_other_tasks_may_write(self) -> None:
+        async def main() -> None:
+            async def work(tx: kahuna.aio.Transaction) -> None:
+                await tx.call("INCR", self.stock)
+                await asyncio.create_task(client.set(self.stock, 2))
+                await client.transaction(lambda inner: asyncio.gather(inner.set(self.stock, 3)))
+
+            async with kahuna.aio.Client(ADDR, timeout=PATIENCE, db=3) as client:
+                await client.transaction(work)
+
+        self.assertRaisesRegex(RuntimeError, "that write remains", asyncio.run, main())
+        self.assertEqual(self.client.get(self.stock).text, "2")
 
 
 class Connections(unittest.TestCase):

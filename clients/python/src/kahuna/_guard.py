@@ -1,25 +1,25 @@
 """The refusal of writes that a transaction's function would repeat.
 
 If the function writes one of its transaction's keys outside that transaction, the write commits at once and makes the
-attempt conflict. Each further attempt would do the same.
+attempt conflict. Later attempts must not change that key in this way again. In doubt, the guard allows a write.
 """
 
 import asyncio
 import contextlib
 import inspect
-import itertools
 import signal
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextvars import ContextVar
 from types import FrameType
+from typing import Any, NamedTuple
 
 from ._pool import Pool
-from ._request import Arg, Effect, Request, decode, encode
-from .errors import ServerError
+from ._request import Arg, Effect, Request, decode, encode, fields
+from .errors import KahunaError
 
-_Command = tuple[bytes, ...]
+_QUOTED_BYTES = 128  # how much of a name an error reply shows
 
 _running: ContextVar[tuple["Guard", ...]] = ContextVar("kahuna transactions", default=())
 
@@ -50,91 +50,56 @@ def _in_signal_handler() -> bool:
     return False
 
 
-def _concerns_locks(command: _Command) -> bool:
-    return command[0].startswith((b"LOCK", b"UNLOCK", b"LEASE"))
+class _Name(NamedTuple):
+    kind: str  # "key" or "sequence"
+    text: bytes
+
+    def is_named_by(self, error: str) -> bool:
+        quoted = self.text[:_QUOTED_BYTES].decode(errors="replace").replace("\r", " ").replace("\n", " ")
+        return error.startswith(f"CONFLICT {self.kind} '{quoted}' ")
+
+    def refusal(self) -> RuntimeError:
+        return RuntimeError(
+            f"an earlier attempt wrote {self.kind} {decode(self.text)!r} outside its transaction and then conflicted; "
+            "that write remains, and this repetition was refused; use its tx instead, or write after it has ended"
+        )
 
 
-def _concerns_sequence(command: _Command) -> bool:
-    return command[0].startswith(b"SEQ")
+def _candidates(commands: Sequence[Sequence[Arg]]) -> set[_Name]:
+    """Return the names that commands may write each time that they run. Any argument may be a key."""
+    names = set()
+    for command, *args in commands:
+        if command != "SEQNEXT":
+            names |= {_Name("key", encode(arg)) for arg in args}
+        elif all(encode(option).upper() != b"IDEM" for option in args[1:]):
+            names.add(_Name("sequence", encode(args[0])))
+    return names
 
 
-def _has_option(command: _Command, option: bytes, first: int) -> bool:
-    return any(arg.upper() == option for arg in command[first:])
+class _Write(NamedTuple):
+    """A successful request outside the transaction."""
 
-
-def _takes_effect_once(command: _Command) -> bool:
-    if command[0] in (b"SET", b"KSET"):
-        options = [arg.upper() for arg in command[3:]]
-        return b"NX" in options or (b"IFREV", b"0") in itertools.pairwise(options)
-    if command[0] == b"SEQNEXT":
-        return _has_option(command, b"IDEM", 2)
-    if command[0] == b"GETEX":
-        return not command[2:]
-    return command[0] in (b"SETNX", b"MSETNX", b"HSETNX", b"SEQCREATE")
-
-
-def _always_changes(command: _Command) -> bool:
-    if command[0] in (b"SET", b"KSET"):
-        return not any(_has_option(command, option, 3) for option in (b"IFEQ", b"IFNE", b"IFREV", b"IFTS"))
-    return command[0].startswith((b"INCR", b"DECR", b"HINCR", b"MSET", b"LPUSH", b"RPUSH", b"XADD", b"SEQNEXT"))
-
-
-async def _keys_of(pool: Pool, command: _Command) -> list[tuple[bytes, bool]]:
-    """Return the keys of a command, and whether it may write each."""
-    if command[0] not in (b"KGET", b"KSET", b"KDEL"):
-        try:
-            keys = await Request(pool).run(Effect.READ, "COMMAND", "GETKEYSANDFLAGS", *command)
-            return [(key, b"RO" not in flags) for key, flags in keys]
-        except ServerError as error:
-            if "no permission" not in str(error):  # the command has no keys
-                return []
-    return [(command[1], command[0] in (b"KSET", b"KDEL"))]
-
-
-class _Usage:
-    """The commands of one attempt. It asks for the keys of a command only if an argument recurs."""
-
-    def __init__(self, pool: Pool) -> None:
-        self.pool = pool
-        self.unindexed: list[_Command] = []
-        # For each argument, one command for each name and position with which it has occurred.
-        self._by_argument: dict[bytes, dict[tuple[bytes, int], _Command]] = {}
-        self._keys: dict[int, dict[bytes, bool]] = {}  # by the id of such a command
-
-    async def written_by(self, command: _Command) -> list[bytes]:
-        """Return the used keys or sequences that another command may write."""
-        while self.unindexed:
-            used = self.unindexed.pop()
-            for position, arg in enumerate(used[1:]):
-                self._by_argument.setdefault(arg, {}).setdefault((used[0], position), used)
-        if self._by_argument.keys().isdisjoint(command[1:]):
-            return []
-        keys = await _keys_of(self.pool, command)
-        return [name for name, written in keys if written and await self._has(name, _concerns_sequence(command))]
-
-    async def _has(self, name: bytes, sequence: bool) -> bool:
-        for used in list(self._by_argument.get(name, {}).values()):
-            if id(used) not in self._keys:
-                self._keys[id(used)] = dict(await _keys_of(self.pool, used))
-            if _concerns_sequence(used) == sequence and name in self._keys[id(used)]:
-                return True
-        return False
+    names: set[_Name]
+    position: int  # the number of the attempt's commands before it
+    commit: int | None = None  # the timestamp of a nested transaction, which may only have read its keys
 
 
 class Guard:
-    """Compares the attempts of one transaction with the commands that its function sends around it."""
+    """Finds the outside writes that have made the attempts of one transaction conflict."""
 
     def __init__(self, pool: Pool) -> None:
-        self.outer = _enclosing(pool)
+        self.commands: list[Sequence[Arg]] = []  # those of the attempt
+        self._outer = _enclosing(pool)
         self._pool = pool
         self._caller: object = None  # None unless the function is running
         self._start = 0
-        self._usage = _Usage(pool)
-        self._outside: list[_Command] = []  # this attempt's certain writes outside the transaction
+        self._writes: list[_Write] = []  # those of the attempt
+        self._causes: set[_Name] = set()  # the names whose outside writes have caused a conflict
 
     @contextlib.contextmanager
     def attempt(self, start: int) -> Iterator[None]:
         """Mark the time in which the function runs."""
+        self.close()
         self._start = start
         self._caller = _caller()
         outer = _running.get()
@@ -145,64 +110,72 @@ class Guard:
             self._caller = None
             _running.set(outer)
 
-    def record(self, args: Sequence[Arg]) -> None:
-        """Note a command of the transaction."""
-        command = tuple(map(encode, args))
-        historical = command[0] == b"KGET" and _has_option(command, b"ASOF", 2)
-        if not historical and not _concerns_locks(command):
-            self._usage.unindexed.append(command)
-
     def close(self) -> None:
-        """Forget the commands. A task that the function has started keeps the guard in its context."""
-        self._usage = _Usage(self._pool)
-        self._outside = []
+        """Forget the attempt. A task that the function has started keeps the guard in its context."""
+        self.commands = []
+        self._writes = []
 
-    async def prepare_retry(self, optimistic_conflict: bool) -> None:
-        """Find the writes that preceded their key's first use, and make the next attempt refuse them."""
-        usage, outside = self._usage, self._outside if optimistic_conflict else []
-        self.close()
-        for command in outside:
-            for name in await self._existing(usage, command):
-                self.record(("SEQGET" if _concerns_sequence(command) else "KGET", name))
+    async def find_cause(self, error: str, pessimistic: bool) -> None:
+        """Note the name in the attempt's error, if an outside write of it has caused that error."""
+        for write in self._writes:
+            for name in write.names - self._causes:
+                if name.is_named_by(error) and await self._invalidated(write, name, pessimistic):
+                    self._causes.add(name)
 
-    async def _existing(self, usage: _Usage, command: _Command) -> list[bytes]:
-        """Return the result of written_by, without the keys that were missing when the attempt began."""
-        names = await usage.written_by(command)
-        return [name for name in names if _concerns_sequence(command) or await self._existed(name)]
-
-    async def _existed(self, key: bytes) -> bool:
-        try:
-            return await Request(self._pool).run(Effect.READ, "KGET", key, "META", "ASOF", self._start) is not None
-        except ServerError:
+    async def _invalidated(self, write: _Write, name: _Name, pessimistic: bool) -> bool:
+        """Report whether a write has changed a name on which the attempt depends."""
+        # A pessimistic attempt sees the writes that precede its lock.
+        commands = self.commands[: write.position] if pessimistic else self.commands
+        if not any(name.text in map(encode, command[1:]) for command in commands):
+            return False
+        if write.commit is None or name.kind == "sequence":
             return True
+        return (await self._version(name, write.commit)).get(b"timestamp") == write.commit
 
-    async def _conflicts(self, command: _Command) -> list[bytes]:
-        if self._caller is None or _concerns_locks(command) or _takes_effect_once(command):
-            return []
-        if _always_changes(command):
-            self._outside.append(command)
-        return await self._existing(self._usage, command)
+    async def _version(self, key: _Name, at: int) -> dict[bytes, Any]:
+        """Return the metadata of a key at a timestamp, or nothing if the key is missing or unreadable."""
+        try:
+            return fields(await Request(self._pool).run(Effect.READ, "KGET", key.text, "META", "ASOF", at) or [])
+        except KahunaError:
+            return {}
+
+    async def _repeats(self, name: _Name, if_revision: Arg | None = None) -> bool:
+        """Report whether a write would repeat a cause. One that creates its key or fails its condition does not."""
+        if name not in self._causes:
+            return False
+        if name.kind == "sequence":
+            return True
+        version = await self._version(name, self._start)
+        return bool(version) and if_revision in (None, version[b"revision"])
+
+    async def check_commit(self, has_written: Callable[[bytes], Awaitable[bool]]) -> None:
+        """Raise a refusal if the commit would repeat a write that has made a surrounding transaction conflict."""
+        for guard in self._outer:
+            for name in guard._causes & _candidates(self.commands):
+                if await guard._repeats(name) and (name.kind == "sequence" or await has_written(name.text)):
+                    raise name.refusal()
+
+    def record_commit(self, timestamp: int) -> None:
+        """Tell the surrounding transactions of the commit."""
+        for guard in self._outer:
+            guard._writes.append(_Write(_candidates(self.commands), len(guard.commands), timestamp))
 
 
 def _enclosing(pool: Pool) -> list[Guard]:
-    return [guard for guard in _running.get() if guard._pool is pool and guard._caller == _caller()]
-
-
-async def conflicting_keys(guards: list[Guard], args: Sequence[Arg]) -> list[bytes]:
-    """Return the keys that a command must not write, because the transactions around it have used them."""
-    keys = [key for guard in guards for key in await guard._conflicts(tuple(map(encode, args)))]
+    guards = [guard for guard in _running.get() if guard._pool is pool and guard._caller == _caller()]
     # A signal handler runs in the function's thread, but no attempt repeats it.
-    return [] if keys and _in_signal_handler() else keys
+    return [] if guards and _in_signal_handler() else guards
 
 
-def refusal(key: bytes) -> RuntimeError:
-    return RuntimeError(
-        f"the surrounding transaction uses {decode(key)!r}, so this write could conflict with each of its attempts; "
-        "use its tx instead, or write after it has ended"
-    )
-
-
-async def check_write(pool: Pool, *args: Arg) -> None:
-    """Raise the refusal of a command that belongs to no transaction, if it has one."""
-    if keys := await conflicting_keys(_enclosing(pool), args):
-        raise refusal(keys[0])
+async def send_guarded(pool: Pool, effect: Effect, *args: Arg) -> Any:
+    """Send a KSET or SEQNEXT that belongs to no transaction, or raise its refusal. IFREV must be the first option."""
+    guards = _enclosing(pool)
+    name = _Name("key" if args[0] == "KSET" else "sequence", encode(args[1]))
+    for guard in guards:
+        if await guard._repeats(name, args[4] if args[3:4] == ("IFREV",) else None):
+            raise name.refusal()
+    reply = await Request(pool).run(effect, *args)
+    if reply is not None:
+        for guard in guards:
+            guard._writes.append(_Write({name}, len(guard.commands)))
+    return reply

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from ._guard import check_write
+from ._guard import send_guarded
 from ._lifetime import Cancellation, cancellable
 from ._pool import Pool
 from ._renewal import Lease
@@ -130,8 +130,8 @@ class Keyspace:
 
 
 async def _send_alone(pool: Pool, effect: Effect, *args: Arg) -> Any:
-    if effect is Effect.WRITE:
-        await check_write(pool, *args)
+    if args[0] == "KSET":
+        return await send_guarded(pool, effect, *args)
     return await Request(pool).run(effect, *args)
 
 

@@ -562,14 +562,15 @@ class Session(Request):
             self.fail_over()
         raise failure
 
-    async def end(self, command: str) -> None:
+    async def end(self, command: str) -> Any:
         """Send COMMIT or ROLLBACK. The pool gets the connection back only if the transaction has certainly ended."""
         try:
-            await self.send(command)
+            reply = await self.send(command)
         except BaseException as error:
             self.close(reuse=isinstance(error, ConflictError))
             raise
         self.close(reuse=True)
+        return reply
 
     def close(self, *, reuse: bool = False) -> None:
         """Give the connection up. Without reuse it is closed, which rolls the transaction back."""

@@ -3,7 +3,7 @@
 import secrets
 from typing import Any
 
-from ._guard import check_write
+from ._guard import send_guarded
 from ._pool import Pool
 from ._request import Arg, Effect, Request
 from .errors import UncertainError
@@ -64,10 +64,11 @@ class Sequence:
         await Request(self._pool).run(Effect.WRITE, "SEQALTER", self.name, *options)
 
     async def _next(self, key: str | None, *options: Arg) -> Any:
-        if key is None:
-            await check_write(self._pool, "SEQNEXT", self.name)
-            key = secrets.token_hex(16)
+        command = ("SEQNEXT", self.name, *options, "IDEM")
         try:
-            return await Request(self._pool).run(Effect.IDEMPOTENT, "SEQNEXT", self.name, *options, "IDEM", key)
+            if key is None:
+                key = secrets.token_hex(16)
+                return await send_guarded(self._pool, Effect.IDEMPOTENT, *command, key)
+            return await Request(self._pool).run(Effect.IDEMPOTENT, *command, key)
         except UncertainError as error:
             raise UncertainError(f"{error}; repeat the call with key={key!r} to leave no gap") from error

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from . import _clock
 from ._blocks import is_generator
-from ._guard import Guard, conflicting_keys, refusal
+from ._guard import Guard
 from ._keys import Entry, Fence, Keyspace
 from ._lifetime import Lifetime
 from ._pool import Pool
@@ -113,22 +113,15 @@ class Transaction:
         name = decode(encode(command)).upper()
         if name in _STATEFUL or name.split() != [name]:  # redis-py splits a name at its spaces
             raise ValueError(f"a transaction cannot run {name!r}; pass one word that names a command on data")
-        keys = await conflicting_keys(self._guard.outer, (name, *args))
-        if keys and not name.startswith("EVAL"):
-            raise refusal(keys[0])
-        self._guard.record((name, *args))
+        self._guard.commands.append((name, *args))
         try:
-            versions = {key: await self._version(key) for key in keys}  # a script may only read them
-            reply = await self._session.send(name, *args)
-            for key, version in versions.items():
-                if await self._version(key) != version:
-                    raise refusal(key)
-            return reply
+            return await self._session.send(name, *args)
         except UncertainError as error:
             raise _aborted(error) from error.__cause__
 
-    async def _version(self, key: bytes) -> int | None:
-        return fields(await self._session.send("KGET", key, "META") or []).get(b"timestamp")
+    async def _has_written(self, key: bytes) -> bool:
+        """Report whether the attempt has changed a key that still exists. Such a key has the attempt's timestamp."""
+        return fields(await self._send("KGET", key, "META") or []).get(b"timestamp") == self.start
 
     def _enqueue(self, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
         with self._mutex:
@@ -180,7 +173,9 @@ class Transaction:
 
     async def _commit(self) -> None:
         try:
-            await self._session.end("COMMIT")
+            await self._guard.check_commit(self._has_written)
+            timestamp = await self._session.end("COMMIT")
+            self._guard.record_commit(timestamp)
         except UncertainError as error:
             if not await self._has_committed(error):
                 self._failure = _aborted(error)
@@ -243,7 +238,7 @@ async def transact(
                 # The function may have wrapped or replaced the error, or got it from another request.
                 if not isinstance(tx._failure, ConflictError | UnavailableError):
                     raise
-                await guard.prepare_retry(isinstance(tx._failure, ConflictError) and not pessimistic)
+                await guard.find_cause(str(tx._failure), pessimistic)
                 if extensible and isinstance(tx._failure, UnavailableError):
                     extensible = False
                     deadline = _clock.now() + pool.timeout
