@@ -19,7 +19,7 @@ const (
 	V5                       // release 1.4.0
 	V6                       // release 1.5.0
 	V7                       // release 1.6.0
-	V8                       // release 1.7.0
+	V8                       // releases 1.7.0 and 1.8.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
 	Oldest = V7

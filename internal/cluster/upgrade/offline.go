@@ -34,12 +34,12 @@ import (
 func refusal(node, release string) error {
 	return fmt.Errorf("%w: node %s runs release %s. Nothing was changed, so the old binary can start again. "+
 		"Stop all nodes and then start all on this build, or first upgrade to release %s and finalize",
-		membership.ErrOldCluster, node, release, previousRelease)
+		membership.ErrOldCluster, node, release, oldestRelease)
 }
 
-// previousRelease introduced op.Oldest. The transport cannot tell whether its cluster has reached that
+// oldestRelease introduced op.Oldest. The transport cannot tell whether its cluster has reached that
 // version.
-const previousRelease = "1.6.0"
+const oldestRelease = "1.6.0"
 
 // Late copy: it reads, and records the sender's address only if the sender still answers there.
 var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)
@@ -53,7 +53,7 @@ type roster struct {
 	Node     string           // the node that responds
 	Revision uint64           // of the cluster state
 	Members  []placement.Node // empty if the node does not wait
-	// Oldest is the Config.Oldest of the node that responds. The previous release serves at a lower
+	// Oldest is the Config.Oldest of the node that responds. Release 1.6.0 serves at a lower
 	// version too, so its empty roster proves nothing.
 	Oldest op.ClusterVersion
 }
@@ -194,10 +194,10 @@ func (s *Service) askMember(ctx context.Context, member placement.Node) (roster,
 	if err != nil || r.Oldest >= s.cfg.Oldest {
 		return r, err
 	}
-	// The previous release may have finalized while this node was down. It responds only if it has.
+	// Release 1.6.0 may have finalized while this node was down. It responds only if it has.
 	_, err = buildRPC.Call(ctx, s.deps.Endpoint, member.ID, buildRequest{Await: s.cfg.Oldest})
 	if err != nil && !errors.Is(err, raftgroup.ErrUnreachable) {
-		return r, refusal(member.Name, previousRelease)
+		return r, refusal(member.Name, oldestRelease)
 	}
 	return roster{Node: r.Node}, err
 }

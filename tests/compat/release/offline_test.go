@@ -61,9 +61,9 @@ func testUpgradeOfAllNodesAtOnce(t *testing.T, release string) {
 	}
 }
 
-// The previous release also serves at version 6. A rolling upgrade needs it to be finalized.
-func TestPreviousReleaseMustBeFinalized(t *testing.T) {
-	old, nodes := releasedBinary(t, previous), newMembers(t, 2)
+// Release 1.6.0 also serves at version 6. A rolling upgrade needs it to be finalized.
+func TestOldestRollingReleaseMustBeFinalized(t *testing.T) {
+	old, nodes := releasedBinary(t, oldestRolling), newMembers(t, 2)
 	nodes[0].run(releasedBinary(t, "1.5.0"))
 	nodes[0].await("OK", "SET", "written-by", "1.5.0")
 	for _, m := range nodes {
@@ -71,7 +71,7 @@ func TestPreviousReleaseMustBeFinalized(t *testing.T) {
 		m.run(old)
 	}
 	nodes[1].await("cluster_version:6", "INFO", "cluster")
-	nodes[1].expectRefusalBeside(previous)
+	nodes[1].expectRefusalBeside(oldestRolling)
 	nodes[1].run(old)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	nodes[1].run(binary)

@@ -129,14 +129,21 @@ func (m *member) await(want string, args ...string) {
 	})
 }
 
-// TestRollingUpgrade upgrades a cluster of the release under load, rolls one node back, upgrades it
-// again and finalizes.
+// TestRollingUpgrade upgrades a cluster of a release under load, rolls one node back and upgrades it
+// again. It then finalizes, if the release has a lower cluster version.
 func TestRollingUpgrade(t *testing.T) {
-	old, all := releasedBinary(t, previous), newMembers(t, 4)
+	for _, release := range []string{oldestRolling, previous} {
+		t.Run(release, func(t *testing.T) { testRollingUpgrade(t, release) })
+	}
+}
+
+func testRollingUpgrade(t *testing.T, release string) {
+	raisesVersion := release == oldestRolling
+	old, all := releasedBinary(t, release), newMembers(t, 4)
 	nodes, late := all[:3], all[3]
 	nodes[0].run(old)
 	nodes[1].run(old)
-	nodes[2].run(binary) // A new node of this build joins at version 7, and can go back.
+	nodes[2].run(binary) // A new node of this build joins at the cluster's version, and can go back.
 	nodes[0].await("placement:complete", "INFO", "cluster")
 
 	w := workload.New("u.", 1)
@@ -172,11 +179,34 @@ func TestRollingUpgrade(t *testing.T) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:7", "INFO", "cluster")
+	if raisesVersion {
+		nodes[1].await("cluster_version:7", "INFO", "cluster")
+	} else {
+		nodes[1].await("OK", "NODE", "FINALIZE") // It leaves the way back open.
+	}
 	install(nodes[2], old)
-	nodes[0].await(previous, "NODE", "INFO", "n2")
-	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+previous, "NODE", "FINALIZE")
+	nodes[0].await(release, "NODE", "INFO", "n2")
+	if raisesVersion {
+		nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+release, "NODE", "FINALIZE")
+	}
 	install(nodes[2], binary)
+	if raisesVersion {
+		finalize(t, nodes, late, old, progress)
+	}
+
+	stopClients()
+	client := newClient()
+	defer client.Close()
+	if err := w.Finish(client.Asker(func(try func() error) error { await(t, try); return nil })); err != nil {
+		t.Fatal(err)
+	}
+	if found := slices.Concat(w.Check(t.TempDir()), compareReplicas(t, nodes)); len(found) > 0 {
+		t.Error(workload.Summary(found))
+	}
+}
+
+// finalize raises the cluster version, and checks that the old binary can then neither start on a member nor join as late.
+func finalize(t *testing.T, nodes []*member, late *member, old string, progress func(*member)) {
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
 		m.await("cluster_version:8", "INFO", "cluster")
@@ -188,7 +218,8 @@ func TestRollingUpgrade(t *testing.T) {
 	if err := nodes[1].proc.WaitExit(patience); err != nil || !strings.Contains(nodes[1].log(), "upgrade Kahuna") {
 		t.Fatalf("the release was not refused at start: %v", err)
 	}
-	install(nodes[1], binary)
+	nodes[1].run(binary)
+	progress(nodes[1])
 	await(t, func() error {
 		if want := "the cluster is at version 8"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
@@ -197,16 +228,6 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 	late.stop()
 	nodes[0].await("nodes:3", "INFO", "cluster")
-
-	stopClients()
-	client := newClient()
-	defer client.Close()
-	if err := w.Finish(client.Asker(func(try func() error) error { await(t, try); return nil })); err != nil {
-		t.Fatal(err)
-	}
-	if found := slices.Concat(w.Check(t.TempDir()), compareReplicas(t, nodes)); len(found) > 0 {
-		t.Error(workload.Summary(found))
-	}
 }
 
 // compareReplicas stops the nodes and returns the violations in their stores. It restarts them
