@@ -88,7 +88,7 @@ func parseClientSetInfo(p *command.Parser) command.Request {
 		s.info.mu.Lock()
 		*field(&s.info) = string(value)
 		s.info.mu.Unlock()
-		s.Work.Writer.SetTimeout(timeoutOfLibrary(s.info.library()))
+		s.noteLibrary(s.info.library())
 		c.W.SimpleString("OK")
 	}}
 }

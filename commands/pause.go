@@ -121,6 +121,7 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 			return
 		}
 		x.began = s.h.Now() // exclude the pause from the command's latency
+		x.ctx = s.Work.Context(x.ctx)
 		s.dispatch(x)
 		s.flush(x)
 	}})

@@ -38,6 +38,7 @@ type Session struct {
 	replyMode       *replyMode  // non-nil after CLIENT REPLY OFF or SKIP
 	shipped         *shippedRun // non-nil during a command of another node, or a step
 	monitoring      bool        // in MONITOR mode
+	isLibrary       bool        // see noteLibrary
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
 	killed          atomic.Bool // another goroutine has closed the connection
@@ -84,7 +85,6 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 func (s *Session) serve(x *execution, cmds []Request) bool {
 	x.ctx = s.Work.Context(x.ctx)
 	s.Work.BeginBatch()
-	s.Work.Writer.BeginPipeline(len(cmds))
 	s.admission.beginBatch(x)
 	defer s.admission.endBatch()
 	for i := range cmds {
@@ -97,7 +97,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		case s.replyMode != nil:
 			s.replyMode.serve(s, x, cmds[i].Refused)
 		case len(x.args) > 0:
-			s.inferTimeout(x.args[0])
+			s.detectLibrary(x.args[0])
 			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)

@@ -117,7 +117,7 @@ func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 		return errNoAuth
 	}
 	why, at := checkACL(user, row, args)
-	if why == acl.Allowed || a.probesForCluster(row, args) {
+	if why == acl.Allowed || a.probesForCluster(row, args) || namesOwnClient(row, args) {
 		return ""
 	}
 	a.logPermissionDenied(why, a.logContext(), row, args[at])

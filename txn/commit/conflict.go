@@ -15,7 +15,8 @@ const (
 	Expired   Cause = "has expired"
 	Locked    Cause = "is locked by a pessimistic transaction"
 	Wounded   Cause = "had its pessimistic lock taken away by an older transaction"
-	Preempted Cause = "had its pessimistic lock taken away by a writer that had waited for transaction-writer-wait-ms"
+	Preempted Cause = "had its pessimistic lock taken away by a writer that had waited for transaction-writer-wait-ms " +
+		"(raise that setting if the nodes are distant or their disks are slow)"
 	HoldEnded Cause = "is no longer held by the token of IFHELD, whose hold has ended"
 	Awaited   Cause = "has waiters, which come first"
 )

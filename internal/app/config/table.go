@@ -215,8 +215,9 @@ func transactions(c *Config) []Setting {
 			Help: "Maximum TIMEOUT that BEGIN accepts. A PESSIMISTIC transaction whose client hangs can block other " +
 				"PESSIMISTIC transactions this long."},
 		{Key: "transaction-writer-wait-ms", value: milliseconds(&c.Router.WriterWait, 0, 20*time.Second), Agreement: SameValue,
-			Help: "Time that a write waits for the locks of PESSIMISTIC transactions, plus the time that a slow cluster needs for them. It then takes the locks away, " +
-				"and the transactions get CONFLICT. With 0, writes ignore these locks."},
+			Help: "Time that a write waits for the locks of PESSIMISTIC transactions. It then takes the locks away, " +
+				"and the transactions get CONFLICT. Raise it for distant sites or slow disks, where only some libraries wait longer by themselves, " +
+				"but keep it below the timeouts of your libraries. With 0, writes ignore these locks."},
 		{Key: "transaction-bytes-max", value: integer(&c.Transactions.WorkingBytesMax, 64*kib, 2*gib), small: 16 * mib,
 			Help: "Maximum memory for one transaction. Each key that it reads or writes counts 256 bytes plus twice " +
 				"its length, and each new value counts its size. Outside BEGIN, collections may add four times as much."},

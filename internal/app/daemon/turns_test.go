@@ -164,20 +164,27 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 	})
 }
 
-func TestGraceEndsBeforeTheTimeoutOfALibrary(t *testing.T) {
+func TestWriterGetsTheWholeGraceOrNone(t *testing.T) {
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		const named = "CLIENT SETINFO LIB-NAME "
 		type bounds struct{ least, most time.Duration }
 		noGrace, fullGrace := bounds{time.Second, 2 * time.Second}, bounds{6 * time.Second, 9 * time.Second}
 		for handshake, want := range map[string]bounds{
-			named + "redis-py":                       {1500 * time.Millisecond, 5 * time.Second},
-			named + "go-redis(,go1.26)":              {time.Second, 3 * time.Second},
-			named + "other":                          noGrace,
-			"HELLO 2;" + named + "ioredis(app);ping": fullGrace,
-			"PING":                                   {time.Second, 3 * time.Second},
-			"HELLO 2":                                noGrace,
-			"get k":                                  noGrace,
-			"GET k":                                  fullGrace,
+			named + "redis-py":                          noGrace,
+			named + "redis-py;CLIENT PAUSE 10100 WRITE": noGrace,
+			named + "go-redis(,go1.26)":                 noGrace,
+			named + "jedis":                             noGrace,
+			named + "kahuna-cli":                        noGrace,
+			named + "other":                             noGrace,
+			"PING":                                      noGrace,
+			"HELLO 2":                                   noGrace,
+			"get k":                                     noGrace,
+			"HELLO 2;" + named + "ioredis(app);ping":    fullGrace,
+			named + "Lettuce":                           fullGrace,
+			named + "node-redis":                        fullGrace,
+			named + "kahuna-go;PING":                    fullGrace,
+			named + "redis-py(kahuna);CLIENT SETINFO LIB-VER 8": fullGrace,
+			"GET k": fullGrace,
 		} {
 			c := s.dial(leader)
 			c.do(strings.Split(handshake, ";")...)

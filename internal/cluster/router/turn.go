@@ -115,13 +115,12 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 	}
 }
 
-// patience returns how long the writer waits in total. A grace ends while the client can still get its replies in time.
+// patience returns how long the writer waits in total.
 func (u *turn) patience(w *Writer) time.Duration {
-	longest := u.r.writerWait + u.grace
-	if spare, known := w.spareTime(u.r.pace.MajorityWrite()); known {
-		longest = min(longest, u.waited+spare)
+	if w.noGrace.Load() {
+		return u.r.writerWait
 	}
-	return max(longest, u.r.writerWait)
+	return u.r.writerWait + u.grace
 }
 
 // clientLeft reports whether the client has disconnected during a grace, of this write or of an

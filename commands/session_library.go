@@ -1,0 +1,49 @@
+package commands
+
+import (
+	"strings"
+
+	"kahuna/commands/command"
+)
+
+// A library that times out may send its write again, and the protocol does not carry its timeout. So a library waits out
+// the grace of a pessimistic transaction only if it is known not to do that; see router.Writer.
+
+// getsGrace reports whether a name of CLIENT SETINFO belongs to a library that never repeats a write after a timeout.
+// The subcommands are not among them, because their --timeout can be shorter than a grace.
+func getsGrace(library string) bool {
+	base, _, _ := strings.Cut(library, "(") // A wrapper adds its own name in parentheses.
+	switch base {
+	case "Lettuce", "ioredis", "node-redis", "kahuna-go":
+		return true
+	}
+	return library == "redis-py(kahuna)"
+}
+
+// isOwnClient reports whether a name of CLIENT SETINFO belongs to one of Kahuna's clients or subcommands.
+func isOwnClient(library string) bool {
+	return strings.HasPrefix(library, "kahuna-") || strings.HasSuffix(library, "(kahuna)")
+}
+
+// namesOwnClient reports whether a command is the CLIENT SETINFO of one of Kahuna's clients. It needs no permission,
+// because the rules of existing users do not expect it.
+func namesOwnClient(row *command.Row, args [][]byte) bool {
+	return row.FullName() == "client|setinfo" && command.EqualFold(args[2], "LIB-NAME") && isOwnClient(string(args[3]))
+}
+
+// noteLibrary records that the client is a library. name is "" unless it has named itself.
+func (s *Session) noteLibrary(name string) {
+	s.isLibrary = true
+	s.Work.Writer.SetGrace(getsGrace(name))
+}
+
+// detectLibrary looks at the commands of a client until one reveals a library. go-redis before version 9 and
+// redis-rb 4 have no handshake, but send their commands in lower case.
+func (s *Session) detectLibrary(command []byte) {
+	if s.isLibrary || len(command) == 0 {
+		return
+	}
+	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
+		s.noteLibrary("")
+	}
+}
