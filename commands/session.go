@@ -109,6 +109,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		}
 	}
 	s.flush(x)
+	s.txn.expireFailedBegin(x)
 	s.txn.command = commandLine{}
 	s.info.proto.Store(int32(x.w.Proto()))
 	s.info.watches.Store(int32(len(s.txn.watched)))
@@ -142,6 +143,9 @@ func (s *Session) dispatch(x *execution) {
 		return
 	}
 	s.info.command.Store(row)
+	if isBegin(row) {
+		defer s.txn.noteBegin()
+	}
 	if refusal := s.admission.admit(row); refusal != "" {
 		s.add(x, command.Request{Err: refusal})
 		return
@@ -152,6 +156,9 @@ func (s *Session) dispatch(x *execution) {
 	if denied := s.auth.authorize(row, x.args); denied != "" {
 		row.Stats.Reject()
 		s.reject(x, denied)
+		return
+	}
+	if s.txn.refuseAfterFailedBegin(x, row) {
 		return
 	}
 	if s.Memory.Account.UnderPressure() && retainsMemory(row) {

@@ -29,7 +29,9 @@ type sessionTxn struct {
 	// refused is the error of an assertion, or of a command that the interactive transaction lost for lack of memory.
 	// The transaction can then only be rolled back.
 	refused string
-	exact   exactScripts
+	// beginFailed is set while the commands of a failed BEGIN are refused; see session_failedbegin.go.
+	beginFailed bool
+	exact       exactScripts
 }
 
 // multiQueue holds the commands queued since MULTI.

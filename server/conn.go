@@ -54,7 +54,8 @@ type conn struct {
 	frameBytes              int
 	armed                   time.Time // the current read deadline
 	lastReadAt              time.Time // when a closing connection stops reading; zero before Limits.Closing
-	filled                  bool      // the last read filled the buffer
+	lastReadBytes           int
+	filled                  bool // the last read filled the buffer
 }
 
 func newConn(s *Server, id int64, nc net.Conn, port PortKind) *conn {
@@ -238,15 +239,11 @@ func (c *conn) read() error {
 		if c.reserved.lost() {
 			return errReserved
 		}
-		n, full, err := c.scanner.fill(&c.source)
-		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			c.readErr = err
-		}
-		if n > 0 {
-			c.arrived(n, full)
+		arrived, expired := c.readOnce()
+		if arrived {
 			return nil
 		}
-		if err != nil && c.readErr == nil {
+		if expired {
 			if err := c.overdue(); err != nil {
 				return err
 			}
@@ -255,12 +252,27 @@ func (c *conn) read() error {
 	return c.readErr
 }
 
+// readOnce makes one read, and reports whether bytes have arrived and whether the deadline has expired. It keeps any
+// other error in readErr.
+func (c *conn) readOnce() (arrived, expired bool) {
+	n, full, err := c.scanner.fill(&c.source)
+	expired = errors.Is(err, os.ErrDeadlineExceeded)
+	if !expired {
+		c.readErr = err
+	}
+	if n > 0 {
+		c.arrived(n, full)
+	}
+	return n > 0, expired
+}
+
 // handshake completes the TLS handshake, if there is one, and returns the connection's description.
 func (c *conn) handshake() (ConnInfo, error) {
 	info := ConnInfo{
 		ID: c.id, Remote: address(c.nc.RemoteAddr()), Local: address(c.nc.LocalAddr()), Port: c.port, Memory: c.account,
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
 		Wake: c.wake, Suspend: c.suspend, Gone: c.gone, Reset: c.reset, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
+		Truncated: c.truncated, MoreInput: c.moreInput,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

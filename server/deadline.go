@@ -12,7 +12,7 @@ const (
 	commandsIdleMax  = 64          // the command slots that an idle connection keeps
 	lingerTime       = time.Second // the time for a client to read the final error
 	lingerBytes      = 1 << 20
-	// lastReadTime is how long a closing connection reads the commands that wait in its socket.
+	// lastReadTime is how long a connection reads the commands that wait in its socket, before it closes and in moreInput.
 	lastReadTime = 10 * time.Millisecond
 )
 
@@ -109,7 +109,7 @@ func (c *conn) arrived(n int, full bool) {
 	countBytes(&c.srv.count.bytesIn, &c.bytes.in, n)
 	c.active = time.Now()
 	c.frameBytes += n
-	c.filled = full
+	c.filled, c.lastReadBytes = full, n
 	if c.scanner.end-c.scanner.start > inputBytesMin {
 		c.lastBig = c.active
 	}

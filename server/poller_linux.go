@@ -97,6 +97,9 @@ func hungUp(socket syscall.RawConn) bool { return pollNow(socket, unix.POLLRDHUP
 // wasReset reports whether the peer has reset a socket.
 func wasReset(socket syscall.RawConn) bool { return pollNow(socket, 0) }
 
+// readable reports whether a read of a socket would not block.
+func readable(socket syscall.RawConn) bool { return pollNow(socket, unix.POLLIN) }
+
 // pollNow reports whether a socket has failed or has one of the events.
 func pollNow(socket syscall.RawConn, events int16) bool {
 	var ready uintptr

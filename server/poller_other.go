@@ -20,3 +20,4 @@ func (*poller) close()                             {}
 
 func hungUp(syscall.RawConn) bool   { return false }
 func wasReset(syscall.RawConn) bool { return false }
+func readable(syscall.RawConn) bool { return false }

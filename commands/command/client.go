@@ -118,6 +118,10 @@ type Conn struct {
 	Gone func() bool
 	// Reset, if not nil, reports whether the client has reset the connection, and so receives no more replies.
 	Reset func() bool
+	// Truncated, if not nil, reports whether the commands of Serve are only a part of what the client sent at once.
+	Truncated func() bool
+	// MoreInput, if not nil, reports whether the client has sent anything after the commands of Serve. It blocks briefly.
+	MoreInput func() bool
 	// DetectLoss, if not nil, makes the connection end if the client's machine is silent for longer than an outage explains.
 	DetectLoss func(outage time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.
