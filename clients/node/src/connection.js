@@ -23,7 +23,6 @@ const FIXED_OPTIONS = {
   enableOfflineQueue: false,
   enableReadyCheck: false,
   enableAutoPipelining: false,
-  disableClientInfo: true,
   commandTimeout: undefined,
   socketTimeout: undefined,
   disconnectTimeout: 0,
@@ -121,6 +120,8 @@ export class Connection {
   peer;
   #redis;
   #getPassword;
+  /** @type {string | undefined} the library's name, until it is sent */
+  #libraryName;
   /** @type {Error | undefined} */
   #failure;
   /** @type {((error: Error) => void) | undefined} */
@@ -133,7 +134,10 @@ export class Connection {
   constructor({ password, ...settings }, resolver) {
     this.#getPassword = typeof password === "function" ? password : undefined;
     const Connector = resolver ? connectorFor(() => this.#openSocket(resolver)) : settings.Connector;
-    this.#redis = new Redis({ ...settings, password: typeof password === "function" ? undefined : password, Connector });
+    // The default name tells the server that this client never resends a write after a timeout. ioredis must not send it,
+    // because it would wait for the reply.
+    this.#libraryName = settings.disableClientInfo ? undefined : `ioredis(${settings.clientInfoTag || "kahuna"})`;
+    this.#redis = new Redis({ ...settings, password: typeof password === "function" ? undefined : password, Connector, disableClientInfo: true });
     // ioredis reports a failed SELECT only here, and would continue in database 0.
     this.#redis.on("error", (error) => this.close(error));
     this.#redis.on("end", () => this.close(new Error("the server closed the connection")));
@@ -221,6 +225,9 @@ export class Connection {
       const encoded = args.map((arg) => (typeof arg === "bigint" ? String(arg) : arg));
       return this.#redis.callBuffer(String(name), encoded);
     });
+    // The name comes last, because the first reply may be the server's reason for refusing the connection.
+    if (this.#libraryName) this.#redis.call("CLIENT", "SETINFO", "LIB-NAME", this.#libraryName).catch(() => {});
+    this.#libraryName = undefined;
     stream.uncork();
     for (const call of calls) call.catch(() => {}); // the loop below ends at the first failure
     for (const call of calls) {

@@ -150,7 +150,6 @@ export class Attempt {
    * @type {Promise<unknown>}
    */
   #last = Promise.resolve();
-  #pool;
   #guard;
   #request;
   #signal;
@@ -168,7 +167,6 @@ export class Attempt {
    * @param {Guard} guard
    */
   constructor(pool, scope, timeoutMs, guard) {
-    this.#pool = pool;
     this.#guard = guard;
     this.#request = new Request(pool, { scope });
     this.#signal = scope.signal;

@@ -272,6 +272,22 @@ test("an asserted transaction ends with its hold", async () => {
   assert.equal(await client.transaction((tx) => tx.call("ZCOUNT", name, -Infinity, 1.5)), 1n);
 });
 
+test("the library's name", async (t) => {
+  for (const [options, name] of [
+    [{}, "ioredis(kahuna)"],
+    [{ clientInfoTag: "shop" }, "ioredis(shop)"],
+    [{ clientInfoTag: "the server refuses spaces" }, ""],
+    [{ disableClientInfo: true }, ""],
+  ]) {
+    const connectionName = randomUUID();
+    const named = new Client(ADDR, { timeoutMs: PATIENCE_MS, connectionName, ...options });
+    t.after(() => named.close());
+    assert.equal(await named.set(connectionName, 1), 1n);
+    const entry = (await operator.client("LIST")).split("\n").find((line) => line.includes(connectionName));
+    assert.equal(/lib-name=(\S*)/.exec(entry)[1], name);
+  }
+});
+
 /** Returns a key of which CONFLICT shows only a part, and functions that use it. */
 function shop() {
   const other = randomUUID();

@@ -513,6 +513,24 @@ class Connections(unittest.TestCase):
             client.set(user, 3)
         self.assertEqual(operator("GET", user), b"3")
 
+    def test_library_name(self) -> None:
+        async def names(**options: str) -> set[str]:
+            user = uuid.uuid4().hex
+            operator("ACL", "SETUSER", user, "on", ">secret", "+@all", "~*")
+            options |= {"username": user, "password": "secret"}
+            with kahuna.Client(ADDR, timeout=PATIENCE, **options) as blocking:
+                async with kahuna.aio.Client(ADDR, timeout=PATIENCE, **options) as client:
+                    self.assertEqual([blocking.set(user, 1), await client.set(user, 2)], [1, 2])
+                    return {entry["lib-name"] for entry in operator("CLIENT LIST") if entry["user"] == user}
+
+        self.assertEqual(asyncio.run(names()), {"redis-py(kahuna)"})
+        with mock.patch("kahuna._connection._SET_NAME", (b"CLIENT", b"UNKNOWN")):
+            self.assertLessEqual(asyncio.run(names()), {"", "redis-py"})
+        if redis.VERSION[0] >= 5:
+            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+                for name in "shop", "redis-py":
+                    self.assertEqual(asyncio.run(names(lib_name=name)), {name})
+
     def test_each_connection_gets_the_current_password(self):
         user, passwords = uuid.uuid4().hex, ["old"]
 

@@ -31,6 +31,8 @@ _PREFIXES = {
     "NoPermissionError": "NOPERM ",
     "AuthenticationError": "",
 }
+# This name tells the server that the client never resends a write after a timeout.
+_SET_NAME = (b"CLIENT", b"SETINFO", b"LIB-NAME", b"redis-py(kahuna)")
 _TLS_FILES = ("ssl_certfile", "ssl_keyfile", "ssl_ca_certs", "ssl_ca_path")
 
 
@@ -118,7 +120,10 @@ class Endpoint:
         host = self.settings.get("host", "localhost")
         # The name that this package resolves. A connection class of the program resolves its own.
         self.name: str | None = host if self.connection_class in _CLASSES and is_name(host) else None
-        self.connection_class(**self.settings)  # rejects an unknown option now
+        sample = self.connection_class(**self.settings)  # rejects an unknown option now
+        # These commands follow those of a connection's first call, and its second call discards their replies. They
+        # cannot come first, because the first reply may be the server's reason for refusing the connection.
+        self.naming: Commands = [_SET_NAME] if _has_default_name(sample, options) else []
         self.address = f"{self.settings.get('host')}:{self.settings.get('port', 6379)}"
         self._tls: tuple[list[int], Any] = ([], None)  # the process and the times of the files, and the context
 
@@ -180,6 +185,15 @@ def _template(redis_class: Any, address: Any, options: dict[str, Any]) -> Any:
         return address
     expected = f"{redis_class.__module__}.Redis"
     raise TypeError(f"an address must be a str, or a {expected} without further options; got {type(address)}")
+
+
+def _has_default_name(connection: Any, options: dict[str, Any]) -> bool:
+    """Report whether the program has left the library's name to redis-py, which has none before version 5."""
+    if hasattr(connection, "driver_info"):
+        name = connection.driver_info and connection.driver_info.formatted_name
+    else:
+        name = getattr(connection, "lib_name", "redis-py")
+    return name == "redis-py" and "lib_name" not in options
 
 
 def _checks_hostname(address: Any, options: dict[str, Any], settings: dict[str, Any]) -> bool:
@@ -288,6 +302,7 @@ class ThreadConnection:
         self._socket: socket.socket | None = None
         self._unread = 0  # replies to the commands that were sent
         self._expected = 0  # how many of them the last call has sent
+        self._naming: Commands = []  # the end of the last call, whose replies it does not await
         self._replies: list[Any] = []  # those of the last call
         self._interrupted = False
         self._pid = os.getpid()
@@ -298,6 +313,8 @@ class ThreadConnection:
 
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         deadline = _clock.now() + timeout
+        self._naming = self._endpoint.naming if self._socket is None else []
+        commands = [*commands, *self._naming]
         packed = memoryview(b"".join(part for args in commands for part in self._connection.pack_command(*args)))
         chunks = [packed[i : i + _CHUNK_BYTES] for i in range(0, len(packed), _CHUNK_BYTES)]
         with _converting_errors():
@@ -315,7 +332,7 @@ class ThreadConnection:
 
     async def resume(self, timeout: float) -> None:
         deadline = _clock.now() + timeout
-        while self._unread:
+        while self._unread > len(self._naming):
             while not self._read(self._replies if self._unread <= self._expected else []):
                 if _clock.now() >= deadline:
                     raise OverdueError(f"no reply within {timeout:.1f} s")
@@ -385,6 +402,7 @@ class AsyncConnection:
         self._start = start
         self._exchange: asyncio.Task[None] | None = None
         self._socket: Any = None
+        self._naming: Commands = []  # the end of the last call, whose replies it does not await
         self._interrupted = False
         self._pid = os.getpid()
 
@@ -431,7 +449,10 @@ class AsyncConnection:
     async def _send_and_read(self, commands: Commands, replies: list[Any], last: "asyncio.Task[None] | None") -> None:
         if last is not None:
             await last  # it reads its own late replies
-        packed = [b"".join(part for args in commands for part in self._connection.pack_command(*args))]
+        unread = len(self._naming)
+        self._naming = self._endpoint.naming if self._socket is None else []
+        sent = [*commands, *self._naming]
+        packed = [b"".join(part for args in sent for part in self._connection.pack_command(*args))]
         with _converting_errors():
             if self._socket is None:
                 await self._endpoint.set_password(self._connection, can_await=True)
@@ -439,6 +460,9 @@ class AsyncConnection:
                 self._socket = self._connection._writer.get_extra_info("socket")
                 self._record_arrivals(self._connection._reader)
             await self._connection.send_packed_command(packed, check_health=False)
+            for _ in range(unread):
+                with contextlib.suppress(redis.ResponseError):
+                    await self._connection.read_response()
             for _ in commands:
                 try:
                     replies.append(await self._connection.read_response())
