@@ -142,10 +142,11 @@ func (s *Session) Resume(ctx context.Context, w *resp.Writer) bool {
 	defer s.serving.Store(false)
 	b := s.block.suspended
 	s.block.suspended = nil
-	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args}
+	x := &execution{ctx: ctx, w: w, began: b.began, args: b.args, followed: len(b.rest) > 0}
 	s.block.finish(x, b)
 	if s.block.suspended != nil { // the command blocked again
 		s.block.suspended.rest = b.rest
+		s.endPipeline()
 		return true
 	}
 	return s.serve(x, b.rest)

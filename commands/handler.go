@@ -55,6 +55,8 @@ type Options struct {
 	Gate    *cpugate.Gate // admits long scripts; nil admits all
 	// UsersTimeout, if not 0, makes sessions unconfirmed until ConfirmUsers. It limits their wait for that.
 	UsersTimeout time.Duration
+	// MayBeMaster is set if the node has a Sentinel port. PauseForSwitch requires it.
+	MayBeMaster bool
 
 	Cluster   command.Cluster
 	Operators command.Operators // for NODE and PARTITION
@@ -82,6 +84,8 @@ type Handler struct {
 	events   notifications
 	pause    pause
 
+	switchPause *switchPause // nil unless Options.MayBeMaster is set
+
 	replyTimes func() ReplyTimes
 	usersCheck usersCheck
 	cutOff     atomic.Bool // see SetCutOff
@@ -103,6 +107,9 @@ func newHandler(o Options, rows []command.Row) *Handler {
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,
 		clients: clientList{byID: map[int64]*Session{}}, usersCheck: newUsersCheck(o.UsersTimeout), log: o.Logger, replyTimes: o.ReplyTimes,
+	}
+	if o.MayBeMaster {
+		h.switchPause = new(switchPause)
 	}
 	h.Config = h.allSettings
 	h.Table.Each(func(row *command.Row) { row.Stats = h.Stats.Register(row.FullName()) })

@@ -106,6 +106,12 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 	if left <= 0 {
 		return false
 	}
+	s.waitDuring(x, p, left, s.dispatch)
+	return true
+}
+
+// waitDuring blocks the command until p ends, for at most limit. It then calls proceed, unless the wait was cancelled.
+func (s *Session) waitDuring(x *execution, p *pause, limit time.Duration, proceed func(*execution)) {
 	begin := func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {
 			if ctx.Err() == context.Canceled {
@@ -115,17 +121,16 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 			done(op.Outcome{})
 		})
 	}
-	s.block.suspend(x, left, begin, &blockedCommand{write: func(x *execution, out op.Outcome) {
+	s.block.suspend(x, limit, begin, &blockedCommand{write: func(x *execution, out op.Outcome) {
 		if out.Err != nil {
 			x.w.Error(command.ErrorText(out.Err))
 			return
 		}
 		x.began = s.h.Now() // exclude the pause from the command's latency
 		x.ctx = s.Work.Context(x.ctx)
-		s.dispatch(x)
+		proceed(x)
 		s.flush(x)
 	}})
-	return true
 }
 
 // mayWrite reports whether a command may write. That includes COMMIT, an EXEC with queued writes,

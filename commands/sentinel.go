@@ -42,6 +42,11 @@ func NewSentinel(h *Handler, nodeID string, await func(context.Context) *sentine
 	return s
 }
 
+// Subscriptions returns the number of channels and patterns that have a subscriber.
+func (s *Sentinel) Subscriptions() int {
+	return s.hub.Count(pubsub.Channel) + s.hub.Count(pubsub.Pattern)
+}
+
 // Announce publishes a switch of the master.
 func (s *Sentinel) Announce(from, to string) {
 	oldHost, oldPort, _ := net.SplitHostPort(from)

@@ -29,6 +29,7 @@ type Session struct {
 	pubsub    sessionPubSub
 	tracking  sessionTracking
 	info      clientInfo
+	pipeline  writingPipeline
 
 	execution execution         // of the current call of Serve
 	onError   func(text string) // noteError, which would otherwise be allocated for each call of Serve
@@ -54,6 +55,7 @@ type execution struct {
 	args  [][]byte  // the current command
 	began time.Time // the start of the next latency measurement
 
+	followed       bool // further commands have arrived with the current one
 	waitedForUsers bool // a command has waited for Handler.ConfirmUsers
 }
 
@@ -87,11 +89,12 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 	s.Work.BeginBatch()
 	s.admission.beginBatch(x)
 	defer s.admission.endBatch()
+	defer s.endPipeline()
 	for i := range cmds {
 		if s.closing {
 			break
 		}
-		x.args = cmds[i].Args
+		x.args, x.followed = cmds[i].Args, i+1 < len(cmds)
 		s.admission.commands++
 		switch {
 		case s.replyMode != nil:
@@ -121,6 +124,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 func (s *Session) Close() {
 	s.txn.discardMulti()
 	s.txn.rollback()
+	s.pipeline.end()
 	s.pubsub.unsubscribeAll()
 	s.leaveMonitor()
 	s.tracking.disable()
@@ -187,6 +191,9 @@ func (s *Session) dispatch(x *execution) {
 		return
 	}
 	if s.auth.unconfirmed && !s.awaitConfirmation(x, row) {
+		return
+	}
+	if s.waitForSwitch(x, row) {
 		return
 	}
 	if monitors := &s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {

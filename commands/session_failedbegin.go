@@ -39,9 +39,10 @@ func (t *sessionTxn) expireFailedBegin(x *execution) {
 	if !t.beginFailed {
 		return
 	}
-	continues := t.s.Conn.MoreInput
-	if repliesSent := x.w.Len() == 0 && t.s.replyMode == nil; repliesSent {
-		continues = t.s.Conn.Truncated
+	repliesSent := x.w.Len() == 0 && t.s.replyMode == nil
+	if repliesSent || t.s.Conn.MoreInput == nil {
+		t.beginFailed = t.s.truncated()
+	} else {
+		t.beginFailed = t.s.Conn.MoreInput()
 	}
-	t.beginFailed = continues != nil && continues()
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -58,6 +59,8 @@ func (a *application) read(output io.Reader, clients *progress) {
 		} else if report, ok := strings.CutPrefix(lines.Text(), "error "); ok {
 			client, text, _ := strings.Cut(report, " ")
 			clients.recordError(client, text)
+		} else if strings.HasPrefix(lines.Text(), "doubled ") {
+			clients.doubled.Add(1)
 		}
 	}
 }
@@ -82,6 +85,8 @@ func finishAll(all []*application) {
 
 // progress records which clients work, and their errors.
 type progress struct {
+	doubled atomic.Int64 // the writes that were applied twice
+
 	mu    sync.Mutex
 	since time.Time
 	// took holds each client's time from since to the end of the first write that began later, or 0.
@@ -174,6 +179,14 @@ func TestProgressCountsErrors(t *testing.T) {
 	want := "    2  failing: connection refused\n    0  working\n"
 	if got := p.takeErrors(); got != want {
 		t.Errorf("the table is %q, want %q", got, want)
+	}
+}
+
+func TestProgressCountsDoubledWrites(t *testing.T) {
+	p := newProgress()
+	new(application).read(strings.NewReader("doubled a\nok a 1\ndoubled a\n"), p)
+	if got := p.doubled.Load(); got != 2 {
+		t.Errorf("%d writes were doubled, want 2", got)
 	}
 }
 

@@ -27,11 +27,12 @@ const (
 // cluster mode. It kills the master, restarts every node in turn, splits the keys into four partitions, and cuts off
 // the master. A master that fails leads all partitions. redis-rs and RQ use a proxy, and run only through the kill.
 // With -v, the test logs the recovery times and the errors in the rolling restart. Both depend on the machine's load,
-// so the test requires only that every client recovers.
+// so the test requires only that every client recovers, and that go-redis doubles no write in the rolling restart.
 //
 // A program's arguments are a proxy that prefers the first master, another node's main port, the list of
 // cluster ports, the list of their proxies, and the list of Sentinel ports. It prints "ok NAME TIME" whenever the client
 // NAME has completed a write that began at TIME, in Unix milliseconds, "error NAME TEXT" whenever a call has failed,
+// "doubled NAME" whenever a write was applied twice,
 // and "kill" when it is ready for the faults. At the end of its input, it runs its last checks. It exits with an error
 // if a check fails.
 func TestFailover(t *testing.T) {
@@ -45,7 +46,7 @@ func TestFailover(t *testing.T) {
 		program(t, nil, command[0], command[1:]...)
 	}
 
-	clients := newProgress("redis-py", "go-redis", "rueidis", "redis-client", "ioredis", "jedis", "lettuce", "redisson", "celery", "bullmq")
+	clients := newProgress("redis-py", "go-redis", "go-redis-defaults", "rueidis", "redis-client", "ioredis", "jedis", "lettuce", "redisson", "celery", "bullmq")
 	start := func(name string, command []string) *application {
 		return startApplication(t, name, append(command, args...), clients)
 	}
@@ -68,7 +69,10 @@ func TestFailover(t *testing.T) {
 	finishAll(proxied)
 	must(t, c.Start(killed))
 	must(t, c.Await(waitMax, c.Placed))
-	c.restartAll(clients)
+	// A client that the machine stalls during the switch can miss a reply, so one restart may be spoiled.
+	if doubled := c.restartAll(clients); doubled > 0 && c.restartAll(clients) > 0 {
+		t.Error("go-redis has doubled writes in two rolling restarts in a row")
+	}
 	for _, slot := range []int{12288, 8192, 4096} {
 		c.partitions = append(c.partitions, c.operate(killed, "PARTITION SPLIT 1 AT ", slot))
 	}
@@ -172,10 +176,12 @@ func (c *sentinels) failMaster(fault string, clients *progress, inject func(mast
 	return master
 }
 
-// restartAll stops each node in turn with SIGTERM, and starts it again once all clients work without it.
-func (c *sentinels) restartAll(clients *progress) {
+// restartAll stops each node in turn with SIGTERM, and starts it again once all clients work without it. It returns
+// the number of writes that were applied twice.
+func (c *sentinels) restartAll(clients *progress) int64 {
 	clients.await(c.t, "before the rolling restart")
 	clients.takeErrors()
+	clients.doubled.Store(0)
 	masterStops := 0
 	for _, node := range c.Members() {
 		if node == c.master() {
@@ -187,7 +193,9 @@ func (c *sentinels) restartAll(clients *progress) {
 		must(c.t, c.Await(waitMax, c.Placed))
 	}
 	clients.await(c.t, "after the rolling restart")
-	c.t.Logf("errors in the rolling restart (stops of a master: %d):\n%s", masterStops, clients.takeErrors())
+	doubled := clients.doubled.Load()
+	c.t.Logf("errors in the rolling restart (stops of a master: %d, doubled writes: %d):\n%s", masterStops, doubled, clients.takeErrors())
+	return doubled
 }
 
 // isolate cuts a node off from the other nodes, but not from the clients.

@@ -197,6 +197,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Backups:    k.backups,
 
 		UsersTimeout: cfg.Router.Timeout,
+		MayBeMaster:  cfg.SentinelListen != "",
 		ReplyTimes:   func() commands.ReplyTimes { return replyTimes(cfg, n.Router().Pace()) },
 	}
 }

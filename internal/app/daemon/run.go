@@ -193,7 +193,7 @@ func (r *running) start(group *sync.WaitGroup, serve func() error) {
 	})
 }
 
-// handOverTimeout is how long a stopping node waits for each handover.
+// handOverTimeout is how long a stopping node waits for the transfer of its leaderships.
 const handOverTimeout = 2 * time.Second
 
 // drain transfers leaderships first, so that the remaining clients are routed to the new leaders.
@@ -203,18 +203,18 @@ func (r *running) drain(n runningNode) {
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, n.AbortCommands)()
-	handOver(ctx, n.DrainLeaders)
-	handOver(ctx, n.HandOverMaster)
+	drainLeaders(ctx, n)
+	n.HandOverMaster(ctx)
 	if err := n.Clients().Shutdown(ctx); err != nil {
 		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")
 	}
-	handOver(context.Background(), n.DrainLeaders) // the node may have become a leader again meanwhile
+	drainLeaders(context.Background(), n) // the node may have become a leader again meanwhile
 }
 
-func handOver(ctx context.Context, step func(context.Context)) {
+func drainLeaders(ctx context.Context, n runningNode) {
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
-	step(ctx)
+	n.DrainLeaders(ctx)
 }
 
 // stopAllowance is the time for the steps of a shutdown that no setting limits, such as closing the store.

@@ -124,11 +124,11 @@ func (u *turn) patience(w *Writer) time.Duration {
 }
 
 // clientLeft reports whether the client has disconnected during a grace, of this write or of an
-// earlier one. A client that has closed its connection earlier, as a shell pipe
+// earlier one, or after Writer.ExpectResend. A client that has closed its connection earlier, as a shell pipe
 // does, expects the write to take effect.
 func (u *turn) clientLeft(ctx context.Context) bool {
 	w := writerOf(ctx)
-	if u.attended && cpugate.ClientOf(ctx).Gone() {
+	if (u.attended || w.mayResend.Load()) && cpugate.ClientOf(ctx).Gone() {
 		w.left.Store(true)
 	}
 	inGrace := u.waited >= u.r.writerWait+turnPoll && u.grace > turnPoll

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,10 +29,6 @@ const (
 	recordKey = "sentinel"
 	// checkInterval is the longest time between two checks of the master.
 	checkInterval = 250 * time.Millisecond
-	// switchTime is how long a stopping master serves after its handover, while the clients learn of it.
-	// A longer time would apply writes twice: Redisson, which polls once a second, drops its running commands when it
-	// switches and sends them again. So do clients whose load balancer cuts them off from a node that is not ready.
-	switchTime = 250 * time.Millisecond
 	// recoveryTime is how much later than the meta leader a master may recover from an outage of both.
 	recoveryTime = time.Second
 	// A caller of Await polls at awaitPoll, for at most awaitMax.
@@ -78,6 +75,10 @@ type Deps struct {
 	Serving func() bool
 	// OnSwitch receives the old and the new address of the master. It must not block.
 	OnSwitch func(from, to string)
+	// Subscriptions counts the channels and patterns with a subscriber on the Sentinel port. It is nil without that port.
+	Subscriptions func() int
+	// PauseWrites calls switchMaster while no write of a client runs. It is nil without a Sentinel port.
+	PauseWrites func(ctx context.Context, switchMaster func(context.Context))
 }
 
 // Service runs on every node, because a node without a Sentinel port can lead the meta group.
@@ -86,16 +87,21 @@ type Service struct {
 	deps     Deps
 	current  atomic.Pointer[Record] // nil while the local replica may be outdated
 	stopping atomic.Bool
+	// yielded is set once this node, as a last resort, has tried to name a successor.
+	yielded atomic.Bool
+	// handingOver has an element during a handover.
+	handingOver chan struct{}
 	// announced is the last address of a master that Run has seen.
 	announced string
 	// caughtUp is when Run last brought the local replica up to date.
 	caughtUp time.Time
 }
 
-// New returns a Service and registers its RPC handler. Only Start may be called next.
+// New returns a Service and registers its RPC handlers. Only Start may be called next.
 func New(endpoint *rpc.Endpoint) *Service {
-	s := &Service{endpoint: endpoint}
-	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.fitness()), nil })
+	s := &Service{endpoint: endpoint, handingOver: make(chan struct{}, 1)}
+	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.reportedFitness()), nil })
+	subscriptionsRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.subscriptions()), nil })
 	return s
 }
 
@@ -104,6 +110,8 @@ func (s *Service) Start(deps Deps) { s.deps = deps }
 
 // Run follows the record until ctx ends. On the meta leader, it also replaces the master.
 func (s *Service) Run(ctx context.Context) {
+	var yielding sync.WaitGroup
+	defer yielding.Wait()
 	for ctx.Err() == nil {
 		changed := s.deps.Meta.Changed()
 		var due <-chan time.Time
@@ -112,6 +120,7 @@ func (s *Service) Run(ctx context.Context) {
 			if err := s.step(ctx); err != nil {
 				s.deps.Logger.Debug().Err(err).Msg("cannot update the Sentinel record; retrying")
 			}
+			s.yieldIfDue(ctx, &yielding)
 		}
 		select {
 		case <-changed:
@@ -146,8 +155,12 @@ func (s *Service) step(ctx context.Context) error {
 	if d.Router.KnownLeader(fsm.Meta) != d.NodeID || r.MasterAddr() != "" && time.Since(s.caughtUp) < recoveryTime {
 		return nil
 	}
-	_, err = s.replace(ctx, r, version)
-	return err
+	successor := s.fitterNode(ctx, r, s.masterFitness(ctx, r))
+	if successor == "" {
+		return nil
+	}
+	r.Master = successor
+	return s.write(ctx, r, version)
 }
 
 // local returns the record in the local replica. It omits former members, so the next write removes them.
@@ -210,7 +223,7 @@ func (s *Service) fitness() fitness {
 // ask returns the fitness of a node. Polls are not enough, because a node can answer them while its own calls fail.
 func (s *Service) ask(ctx context.Context, node string) (fitness, error) {
 	if node == s.deps.NodeID {
-		return s.fitness(), nil
+		return s.reportedFitness(), nil
 	}
 	resp, err := fitnessRPC.CallWithin(ctx, s.endpoint, node, nodestatus.PollTimeout, rpc.Empty{})
 	return fitness(resp), err
@@ -229,37 +242,23 @@ func (s *Service) masterFitness(ctx context.Context, r Record) fitness {
 	return f
 }
 
-// replace names another master if it finds a fitter node. It prefers the meta leader, which allocates the timestamps.
-func (s *Service) replace(ctx context.Context, r Record, version uint64) (found bool, err error) {
+// fitterNode returns the fittest node that is fitter than the master, or "". It prefers the meta leader, which allocates
+// the timestamps.
+func (s *Service) fitterNode(ctx context.Context, r Record, master fitness) (node string) {
 	candidates := slices.Sorted(maps.Keys(r.Nodes))
 	if i := slices.Index(candidates, s.deps.Router.KnownLeader(fsm.Meta)); i > 0 {
 		candidates[0], candidates[i] = candidates[i], candidates[0]
 	}
-	old, best := r.Master, s.masterFitness(ctx, r)
+	best := master
 	for _, id := range candidates {
-		if best == fit || id == old || s.deps.Status.Unreachable(id) {
+		if best == fit || id == r.Master || s.deps.Status.Unreachable(id) {
 			continue
 		}
 		if f, _ := s.ask(ctx, id); f > best {
-			r.Master, best = id, f
+			node, best = id, f
 		}
 	}
-	if r.Master == old {
-		return false, nil
-	}
-	return true, s.write(ctx, r, version)
-}
-
-// HandOver makes this node unfit. If it is the master, it names another node and gives the clients time to switch.
-func (s *Service) HandOver(ctx context.Context) {
-	s.stopping.Store(true)
-	r, version, err := s.local()
-	if err != nil || r.Master != s.deps.NodeID {
-		return
-	}
-	if found, _ := s.replace(ctx, r, version); found { // If the write has failed, the meta leader replaces this node.
-		clock.Pause(ctx, switchTime)
-	}
+	return node
 }
 
 // Await returns a current record with a master, or nil if this node does not get one soon. The caller must not modify it.

@@ -1,4 +1,5 @@
-// Counter checks that go-redis and rueidis lose and repeat no increment in Sentinel mode.
+// Counter checks that go-redis and rueidis lose and repeat no increment in Sentinel mode. It also reports the
+// increments that go-redis repeats at its default settings.
 // See tests/compat/failover_test.go for the arguments and the protocol.
 package main
 
@@ -21,6 +22,11 @@ func main() {
 
 	goRedis := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "kahuna", SentinelAddrs: sentinels, MaxRetries: -1})
 	go count("go-redis", func(key string) (int64, error) { return goRedis.Incr(ctx, key).Result() })
+
+	defaults := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "kahuna", SentinelAddrs: sentinels})
+	for i := range 4 {
+		go reportDoubled(ctx, defaults, fmt.Sprint("go-redis-defaults:", i))
+	}
 
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: sentinels, Sentinel: rueidis.SentinelOption{MasterSet: "kahuna"}})
 	if err != nil {
@@ -48,5 +54,27 @@ func count(library string, increment func(key string) (int64, error)) {
 		}
 		last = value
 		fmt.Println("ok", library, began.UnixMilli())
+	}
+}
+
+// reportDoubled increments a key until the program exits, and reports each call that has counted more than once. It
+// hardly pauses, so that a write is running at most moments.
+func reportDoubled(ctx context.Context, client *redis.Client, key string) {
+	const name = "go-redis-defaults"
+	var last int64 // 0 if it is unknown
+	for ; ; time.Sleep(time.Millisecond) {
+		began := time.Now()
+		value, err := client.Incr(ctx, key).Result()
+		if err != nil {
+			fmt.Println("error", name, err)
+			last = 0
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
+		if last != 0 && value > last+1 {
+			fmt.Println("doubled", name)
+		}
+		last = value
+		fmt.Println("ok", name, began.UnixMilli())
 	}
 }

@@ -1,0 +1,168 @@
+package commands
+
+import (
+	"context"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"kahuna/commands/command"
+	"kahuna/internal/base/clock"
+)
+
+// When the Sentinels announce a switch, go-redis closes its connections to the former master, and sends their running
+// pipelines to the new one. So no pipeline may have written anything without its replies at that moment. A master
+// that hands over therefore pauses each new pipeline at its first write, and lets the others finish.
+//
+// A paused write runs only after the switch, and only if its client is still connected. If the switch takes too long, the
+// node closes the connection instead. It cannot run the write, because the announcement may arrive at any moment. Nor can it
+// reply with an error, because the library could repeat the whole pipeline after its later commands have run.
+
+const (
+	// switchPauseMax is the longest time for which a write is paused. Ruby's libraries time out after a second.
+	switchPauseMax = 600 * time.Millisecond
+	// slowWriteMax is how long the node waits for a running pipeline. It exceeds the default of transaction-writer-wait-ms.
+	slowWriteMax = 1200 * time.Millisecond
+	// switchReserve is the part of a handover's time that the waits for running writes leave for the switch.
+	switchReserve = 500 * time.Millisecond
+	// settleTime is the time for a step that the node cannot observe, such as a client reading its last reply.
+	settleTime = 50 * time.Millisecond
+	// pipelinePoll is the time between two checks of the running pipelines.
+	pipelinePoll = 2 * time.Millisecond
+)
+
+// switchPause is separate from CLIENT PAUSE, so that neither ends the other.
+type switchPause struct {
+	pause
+	// switched is set if the last pause has ended with a switch.
+	switched atomic.Bool
+}
+
+// writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
+type writingPipeline struct {
+	last uint64
+	// running is the number of the pipeline that has begun to write, or 0.
+	running atomic.Uint64
+}
+
+func (p *writingPipeline) begin() {
+	p.last++
+	p.running.Store(p.last)
+}
+
+func (p *writingPipeline) end() { p.running.Store(0) }
+
+// runningPipelines has the number of the running pipeline of some sessions.
+type runningPipelines map[*Session]uint64
+
+// runningPipelines returns the pipelines that a library could repeat at a switch, other than those in except.
+func (h *Handler) runningPipelines(except runningPipelines) runningPipelines {
+	all := runningPipelines{}
+	for _, s := range h.clients.all() {
+		if n := s.pipeline.running.Load(); n != 0 && n != except[s] && s.mayFollowSentinels() {
+			all[s] = n
+		}
+	}
+	return all
+}
+
+// await removes the pipelines as they finish, for at most slowWriteMax or until ctx ends.
+func (all runningPipelines) await(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, slowWriteMax)
+	defer cancel()
+	for {
+		maps.DeleteFunc(all, func(s *Session, n uint64) bool { return s.pipeline.running.Load() != n })
+		if len(all) == 0 || !clock.Pause(ctx, pipelinePoll) {
+			return
+		}
+	}
+}
+
+// PauseForSwitch calls switchMaster while no write runs, and returns when the paused writes have ended. ctx must have a
+// deadline, and calls must not overlap.
+func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.Context)) {
+	deadline, _ := ctx.Deadline()
+	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
+	defer cancel()
+	// The first wait pauses nobody, so that one slow write does not use up the time of the others.
+	slow := h.runningPipelines(nil)
+	slow.await(waiting)
+
+	p := h.switchPause
+	p.switched.Store(false)
+	p.begin(h.Now(), h.Now().Add(pauseMax), false)
+	running := h.runningPipelines(slow)
+	running.await(waiting)
+	clock.Pause(waiting, settleTime)
+	unfinished := h.runningPipelines(nil)
+	for s := range unfinished {
+		s.Work.Writer.ExpectResend()
+	}
+	if len(slow)+len(running) > 0 && len(unfinished) > 0 {
+		h.log.Warn().Int("connections", len(unfinished)).Msg("switching the Sentinel master although writes are still running; their libraries may repeat them")
+	}
+	switchMaster(ctx)
+	p.switched.Store(ctx.Err() == nil)
+	p.end()
+
+	clock.Pause(ctx, settleTime) // The paused writes begin.
+	h.runningPipelines(unfinished).await(ctx)
+	clock.Pause(ctx, settleTime) // The commands behind them begin.
+}
+
+// mayFollowSentinels reports whether the client can be a library in Sentinel mode. Any goroutine may call it.
+func (s *Session) mayFollowSentinels() bool {
+	local := s.admission.s == nil
+	return !local && !s.Conn.Cluster && !isOwnClient(s.info.library())
+}
+
+// beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
+func (s *Session) beginsWriting(x *execution, row *command.Row) bool {
+	switch {
+	case s.txn.interactive != nil: // Other writes may wait for its locks.
+		return false
+	case isBegin(row): // A library can repeat a transaction only if it is one pipeline.
+		return x.followed || s.truncated()
+	case s.txn.multi != nil && row.Name != "exec":
+		return false
+	}
+	return s.mayWrite(row, x.args) && !isRenewal(row)
+}
+
+// isRenewal reports whether a command can extend a hold or a lease. Its repetition is harmless.
+func isRenewal(row *command.Row) bool {
+	return row.Name == "lock" || row.Name == "lockextend" || row.FullName() == "lease|renew"
+}
+
+func (s *Session) truncated() bool { return s.Conn.Truncated != nil && s.Conn.Truncated() }
+
+// waitForSwitch pauses the first write of a pipeline during a switch, and reports whether it did.
+func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
+	p := s.h.switchPause
+	if p == nil || s.pipeline.running.Load() != 0 || !s.beginsWriting(x, row) {
+		return false
+	}
+	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
+	s.pipeline.begin()
+	if !p.on.Load() || !s.mayFollowSentinels() {
+		return false
+	}
+	s.pipeline.end()
+	s.waitDuring(x, &p.pause, switchPauseMax, func(x *execution) {
+		mayRun := p.switched.Load() || s.bindsLeases() // Bound leases would end with the connection.
+		if !mayRun || (gateOwner{s}).Gone() {
+			s.closing = true
+			return
+		}
+		s.pipeline.begin()
+		s.dispatch(x)
+	})
+	return true
+}
+
+// endPipeline runs when Serve or Resume returns. A blocked command can wait for ever, so it ends its pipeline too.
+func (s *Session) endPipeline() {
+	if s.pipeline.running.Load() != 0 && (s.block.suspended != nil || !s.truncated()) {
+		s.pipeline.end()
+	}
+}

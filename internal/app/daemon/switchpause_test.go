@@ -1,0 +1,238 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/redis/resp"
+	"kahuna/raftgroup/simnet"
+)
+
+// withMaster runs a test in which node 0 is the master and node 1 leads.
+func withMaster(t *testing.T, latency time.Duration, test func(s *simulated)) {
+	simulate(t, sentinelConfig(), 3, func(s *simulated) {
+		s.leadAll(1)
+		s.Net.SetFaults(simnet.Faults{Latency: latency})
+		time.Sleep(3 * time.Second)
+		s.wantMaster(0, 0, 1, 2)
+		test(s)
+	})
+}
+
+// onSwitch subscribes at a node's Sentinel port, and returns a channel that is closed at the next announcement.
+func (s *simulated) onSwitch(node int) <-chan struct{} {
+	events, switched := s.dialSentinel(node), make(chan struct{})
+	events.do("SUBSCRIBE +switch-master")
+	go func() {
+		defer close(switched)
+		resp.ReadReply(events.in)
+	}()
+	return switched
+}
+
+// repeatUntilSwitch sends a pipeline to node 0 again and again. Like go-redis, it closes its connection at the switch. It
+// returns the number of pipelines that got their replies.
+func (s *simulated) repeatUntilSwitch(switched <-chan struct{}, pipeline ...string) (completed int) {
+	c := s.dial(0)
+	go func() {
+		<-switched
+		c.Close()
+	}()
+	for firstError(c.try(pipeline...)[len(pipeline)-1]) == "" {
+		completed++
+	}
+	return completed
+}
+
+// A write that takes effect without its reply would be applied again at the new master.
+func TestPlannedSwitchLeavesNoWriteUnanswered(t *testing.T) {
+	stop := func(s *simulated) { s.stop(0) }
+	drain := func(s *simulated) { s.keep(1, "NODE DRAIN n0") }
+	for name, c := range map[string]struct {
+		event      func(s *simulated)
+		latency    time.Duration
+		subscribes int
+	}{
+		"stop":                     {stop, 2 * time.Millisecond, 2},
+		"stop, own Sentinel":       {stop, 2 * time.Millisecond, 0},
+		"stop, distant sites":      {stop, 50 * time.Millisecond, 2},
+		"drain":                    {drain, 2 * time.Millisecond, 2},
+		"drain, own Sentinel":      {drain, 2 * time.Millisecond, 0},
+		"drain of the meta leader": {func(s *simulated) { s.leadAll(0); drain(s) }, 2 * time.Millisecond, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMaster(t, c.latency, func(s *simulated) {
+				switched := s.onSwitch(c.subscribes)
+				var writers sync.WaitGroup
+				for key, pipeline := range map[string][]string{
+					"plain":  {"INCR plain"},
+					"mixed":  {"GET other", "INCR mixed", "SCAN 0", "INCR other"},
+					"multi":  {"MULTI", "INCR multi", "EXEC"},
+					"script": {"EVAL return(redis.call('INCR',KEYS[1])) 1 script"},
+					"begin":  {"BEGIN", "INCR begin", "COMMIT"},
+					"long":   slices.Concat([]string{"INCR long"}, slices.Repeat([]string{"PING"}, 1100), []string{"INCR other"}),
+				} {
+					writers.Go(func() {
+						completed := s.repeatUntilSwitch(switched, pipeline...)
+						time.Sleep(5 * time.Second)
+						s.dial(1).want(completed, "GET "+key)
+					})
+				}
+				time.Sleep(40 * c.latency)
+				c.event(s)
+				writers.Wait()
+			})
+		})
+	}
+}
+
+// slowestDuringStop stops the master while a client for each script repeats its last command. It returns each client's
+// longest call, and fails the test if a call that has waited gets no reply.
+func (s *simulated) slowestDuringStop(scripts ...string) []time.Duration {
+	slowest := make([]time.Duration, len(scripts))
+	var clients sync.WaitGroup
+	for i, script := range scripts {
+		lines := strings.Split(script, ";")
+		c := s.keep(0, lines...)
+		clients.Go(func() {
+			for failure := ""; failure == ""; time.Sleep(10 * time.Millisecond) {
+				began := time.Now()
+				failure = firstError(c.try(lines[len(lines)-1])[0])
+				slowest[i] = max(slowest[i], time.Since(began))
+				if failure != "" && time.Since(began) > 0 {
+					s.t.Errorf("%s: %s after %v", script, failure, time.Since(began))
+				}
+			}
+		})
+	}
+	s.stop(0)
+	clients.Wait()
+	return slowest
+}
+
+func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		lease := plain(s.dial(1).do("LEASE GRANT 60000"))
+		scripts := []string{
+			"INCR paused", "GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
+			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT SETINFO LIB-NAME kahuna-go;INCR own", "CLIENT UNPAUSE",
+		}
+		for i, took := range s.slowestDuringStop(scripts...) {
+			if paused := took > 100*time.Millisecond; paused != (i == 0) || took > 400*time.Millisecond {
+				s.t.Errorf("%s took %v", scripts[i], took)
+			}
+		}
+	})
+}
+
+func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		withMaster(t, time.Millisecond, func(s *simulated) {
+			s.dialSentinel(2).do(askMaster)
+			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscriptions })
+			took := s.slowestDuringStop("INCR k")[0]
+			if paused := took > 100*time.Millisecond; paused == answers {
+				s.t.Errorf("the other nodes answer: %v; a write took %v", answers, took)
+			}
+		})
+	}
+}
+
+// A write waits for a second behind a hung transaction.
+func TestSwitchWaitsForASlowWriteBeforeItPausesOthers(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		switched, completed := s.onSwitch(2), make(chan int)
+		s.keep(1, "BEGIN PESSIMISTIC", "GET slow")
+		go func() { completed <- s.repeatUntilSwitch(switched, "INCR slow") }()
+		time.Sleep(10 * time.Millisecond)
+		if took := s.slowestDuringStop("INCR k")[0]; took > 400*time.Millisecond {
+			s.t.Errorf("another write took %v", took)
+		}
+		s.dial(1).want(<-completed, "GET slow")
+	})
+}
+
+func TestWriteThatWaitsThroughASwitchEndsWithItsConnection(t *testing.T) {
+	for leaves, want := range map[bool]int{true: 0, false: 1} {
+		cfg := sentinelConfig()
+		cfg.Router.WriterWait = 5 * time.Second
+		simulate(t, cfg, 3, func(s *simulated) {
+			time.Sleep(time.Second)
+			switched := s.onSwitch(2)
+			s.keep(1, "BEGIN PESSIMISTIC TIMEOUT 60000", "GET k")
+			var gone atomic.Bool
+			var writing sync.WaitGroup
+			writing.Go(func() { serveOnce(s, 0, &gone, "incr k") })
+			time.Sleep(10 * time.Millisecond)
+			s.servers[0].HandOverMaster(s.t.Context())
+			<-switched
+			gone.Store(leaves)
+			writing.Wait()
+			s.dial(1).want(want, "EXISTS k")
+		})
+	}
+}
+
+// The node can learn of a closed connection only when it asks the socket.
+func TestPausedWriteChecksItsConnection(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		go s.servers[0].HandOverMaster(s.t.Context())
+		time.Sleep(30 * time.Millisecond)
+		var gone atomic.Bool
+		gone.Store(true)
+		serveOnce(s, 0, &gone, "INCR k", "INCR k")
+		s.dial(1).want(0, "EXISTS k")
+	})
+}
+
+func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		stalled := s.dial(0)
+		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
+		stalled.wantNext("1")
+		if took := s.slowestDuringStop("INCR k")[0]; took > 400*time.Millisecond {
+			s.t.Errorf("another write took %v", took)
+		}
+		if !strings.Contains(s.log.String(), "although writes are still running") {
+			s.t.Error("the node has logged no warning")
+		}
+	})
+}
+
+func TestPausedWriteSurvivesRoundTripsOf25ms(t *testing.T) {
+	withMaster(t, 12500*time.Microsecond, func(s *simulated) {
+		s.onSwitch(2)
+		if took := s.slowestDuringStop("INCR a", "INCR b")[0]; took < 250*time.Millisecond || took > 700*time.Millisecond {
+			s.t.Errorf("a write took %v", took)
+		}
+	})
+}
+
+func TestPausedWriteIsDroppedIfTheSwitchHangs(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		c := s.dial(0)
+		var stopping sync.WaitGroup
+		stopping.Go(func() { s.stop(0) })
+		time.Sleep(30 * time.Millisecond)
+		s.Net.Isolate(clustertest.Address(0))
+		began := time.Now()
+		c.wantError("EOF", "INCR k")
+		if took := time.Since(began); took != 600*time.Millisecond {
+			s.t.Errorf("the write waited for %v", took)
+		}
+		s.Net.Heal()
+		stopping.Wait()
+		s.dial(1).want(0, "EXISTS k")
+	})
+}

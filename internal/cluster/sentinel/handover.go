@@ -1,0 +1,133 @@
+package sentinel
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/clock"
+	"kahuna/internal/net/rpc"
+)
+
+// A master that still serves names its successor itself, because only it can pause its clients' writes meanwhile.
+
+const (
+	// switchTime is how long the clients have to learn of a switch, before the former master resumes their writes or stops.
+	// A stopping master must not serve for much longer, or writes would be applied twice: Redisson, which polls once a second,
+	// drops its running commands when it switches and sends them again. So do clients whose load balancer cuts them off
+	// from a node that is not ready.
+	switchTime = 250 * time.Millisecond
+	// handOverMax limits a handover without a pause.
+	handOverMax = 2 * time.Second
+	// pausedHandOverMax also allows for the running writes. A paused write is safe from a load balancer, because it ends
+	// with its connection.
+	pausedHandOverMax = 4 * time.Second
+	// subscribersTimeout limits the question for subscribers.
+	subscribersTimeout = 300 * time.Millisecond
+)
+
+// Late copy: it only reads.
+var subscriptionsRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscriptions)
+
+// HandOver makes this node unfit. If it is the master, it names another node and gives the clients time to switch.
+func (s *Service) HandOver(ctx context.Context) {
+	s.handingOver <- struct{}{}
+	defer func() { <-s.handingOver }()
+	defer s.stopping.Store(true)
+	s.handOver(ctx, unfit, &s.stopping)
+}
+
+// owesHandOver reports whether this node is the master, has become a last resort, and has not yet tried to name a successor.
+func (s *Service) owesHandOver() bool {
+	r := s.current.Load()
+	return r != nil && r.Master == s.deps.NodeID && !s.yielded.Load() && s.fitness() == lastResort
+}
+
+// reportedFitness keeps the meta leader from replacing a master before that has paused its writes.
+func (s *Service) reportedFitness() fitness {
+	f := s.fitness()
+	if f == lastResort && s.owesHandOver() {
+		return fit
+	}
+	return f
+}
+
+// yieldIfDue begins the handover of a master that has become a last resort. It runs in group, because Run must announce
+// the switch meanwhile.
+func (s *Service) yieldIfDue(ctx context.Context, group *sync.WaitGroup) {
+	if s.fitness() == fit {
+		s.yielded.Store(false)
+	}
+	if !s.owesHandOver() {
+		return
+	}
+	select {
+	case s.handingOver <- struct{}{}:
+		group.Go(func() {
+			defer func() { <-s.handingOver }()
+			s.handOver(ctx, lastResort, &s.yielded)
+		})
+	default:
+	}
+}
+
+// handOver names a successor that is fitter than own, if this node is the master. It first sets replaceable, so that the
+// meta leader replaces this node if the write fails.
+func (s *Service) handOver(parent context.Context, own fitness, replaceable *atomic.Bool) {
+	ctx, cancel := context.WithTimeout(parent, handOverMax)
+	defer cancel()
+	r, _, err := s.local()
+	if err != nil || r.Master != s.deps.NodeID {
+		return
+	}
+	successor := s.fitterNode(ctx, r, own)
+	if successor == "" {
+		return
+	}
+	switchMaster := func(ctx context.Context) {
+		replaceable.Store(true)
+		if r, version, err := s.local(); err == nil && r.Master == s.deps.NodeID {
+			r.Master = successor
+			_ = s.write(ctx, r, version)
+		}
+		clock.Pause(ctx, switchTime)
+	}
+	if s.deps.PauseWrites == nil || !s.mayHaveSubscribers(ctx, r) {
+		switchMaster(ctx)
+		return
+	}
+	paused, cancel := context.WithTimeout(parent, pausedHandOverMax)
+	defer cancel()
+	s.deps.PauseWrites(paused, switchMaster)
+}
+
+// subscriptions returns the number of channels and patterns with a subscriber on this node's Sentinel port.
+func (s *Service) subscriptions() int {
+	if s.current.Load() == nil || s.deps.Subscriptions == nil { // Before Start, current is nil.
+		return 0
+	}
+	return s.deps.Subscriptions()
+}
+
+// mayHaveSubscribers reports whether a client of any Sentinel port may react to an announcement. That includes a node
+// that gives no answer, as one before release 1.8.0.
+func (s *Service) mayHaveSubscribers(ctx context.Context, r Record) bool {
+	if s.subscriptions() > 0 {
+		return true
+	}
+	var found atomic.Bool
+	var asking sync.WaitGroup
+	for id := range r.Nodes {
+		if id == s.deps.NodeID || s.deps.Status.Unreachable(id) {
+			continue
+		}
+		asking.Go(func() {
+			if n, err := subscriptionsRPC.CallWithin(ctx, s.endpoint, id, subscribersTimeout, rpc.Empty{}); err != nil || n > 0 {
+				found.Store(true)
+			}
+		})
+	}
+	asking.Wait()
+	return found.Load()
+}
