@@ -238,6 +238,12 @@ func (c *Client) pingIfIdle(ctx context.Context) error {
 func (c *Client) ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	_, err := c.Do(ctx, "PING")
-	return err
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	replies, err := c.conn.handshake(ctx, [][]string{{"PING"}})
+	if err != nil {
+		return c.abandon(err)
+	}
+	return replies[0].Err()
 }

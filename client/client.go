@@ -33,9 +33,15 @@ type Options struct {
 	// NoRouting makes a Pool send all requests to its current address instead of their leaders. A request
 	// then takes a round trip more, but the failure of another node does not leave its outcome unknown.
 	NoRouting bool
+	// LibraryName is the name that a Pool gives its connections with CLIENT SETINFO. The default is "kahuna-go", whose
+	// writes wait longer for the pessimistic transactions of a slow cluster. A Client sends no name.
+	LibraryName string
 }
 
-const dialTimeoutDefault = 2 * time.Second
+const (
+	dialTimeoutDefault = 2 * time.Second
+	libraryNameDefault = "kahuna-go"
+)
 
 // Client talks to one of several servers. It connects on first use and reconnects as needed. It is
 // not safe for concurrent use.
@@ -49,7 +55,10 @@ type Client struct {
 }
 
 // New returns a Client that is not connected yet.
-func New(o Options) *Client { return newClient(o, newResolvers(o)) }
+func New(o Options) *Client {
+	o.LibraryName = "" // The caller owns the state of the connection, and decides when to repeat a request.
+	return newClient(o, newResolvers(o))
+}
 
 func newClient(o Options, resolvers []*resolver) *Client {
 	if o.DialTimeout <= 0 {
@@ -217,6 +226,7 @@ func (c *Client) dialTarget(ctx context.Context, target string) error {
 	}
 	if nc, err = c.secure(ctx, nc); err == nil {
 		c.conn = newConn(nc, target)
+		c.conn.unsentName = c.o.LibraryName
 		err = c.authenticate(ctx, password)
 	}
 	if err != nil {
@@ -265,7 +275,7 @@ func (c *Client) authenticate(ctx context.Context, password string) error {
 	if len(setup) == 0 {
 		return nil
 	}
-	replies, err := c.conn.exchange(ctx, setup)
+	replies, err := c.conn.handshake(ctx, setup)
 	return cmp.Or(err, firstError(replies))
 }
 

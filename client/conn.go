@@ -17,6 +17,8 @@ type conn struct {
 	replied time.Time // when the last exchange succeeded
 	// received, if it is not nil, is called whenever a part of a reply has arrived.
 	received func()
+	// unsentName is the library name until handshake has sent it.
+	unsentName string
 	// plainWaits is set if the server has refused the options for the slices of a wait.
 	plainWaits bool
 	unread     int  // replies to the commands that were sent
@@ -56,6 +58,27 @@ func (c *conn) exchange(ctx context.Context, commands [][]string) ([]Reply, erro
 		}
 		return c.readReplies(len(commands))
 	})
+}
+
+// handshake is exchange for AUTH, SELECT and PING. Its first call also sends the library name, and ignores a refusal.
+//
+// The name comes last, because it needs the login. Besides, a server that rejects the connection sends one error and
+// closes it. That error must remain the reply to the first command.
+func (c *conn) handshake(ctx context.Context, commands [][]string) ([]Reply, error) {
+	n := len(commands)
+	if c.unsentName != "" {
+		commands = append(commands, []string{"CLIENT", "SETINFO", "LIB-NAME", c.unsentName})
+		c.unsentName = ""
+	}
+	replies, err := c.exchange(ctx, commands)
+	if err == nil {
+		return replies[:n], nil
+	}
+	if rejected := c.unusable && len(replies) == n && firstError(replies) != nil; rejected {
+		c.net.Close()
+		return replies, nil
+	}
+	return nil, err
 }
 
 // stream is exchange for many commands. It reads while it writes, so that full buffers cannot block both sides.

@@ -158,6 +158,9 @@ func (f *fake) instead(args []string) string {
 	defer f.mu.Unlock()
 	call := strings.Join(args, " ")
 	f.calls = append(f.calls, fmt.Sprintf("%d %s", int(time.Since(f.began).Seconds()), call))
+	if strings.HasPrefix(call, "CLIENT SETINFO") {
+		return "+OK\r\n"
+	}
 	if f.before == nil {
 		return ""
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type Pool struct {
 // NewPool returns a Pool that connects on first use.
 func NewPool(o Options) *Pool {
 	o.Addrs = slices.Clone(o.Addrs)
+	o.LibraryName = cmp.Or(o.LibraryName, libraryNameDefault)
 	n := len(o.Addrs)
 	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
 	p.overdue = make([]*conn, n)

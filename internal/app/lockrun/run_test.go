@@ -38,7 +38,7 @@ func TestLeaseSetupTimeouts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			delays := map[string]time.Duration{"GRANT": test.grant, "RENEW": write, "COMMIT": test.commit,
-				"PING": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0}
+				"PING": 0, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0}
 			var servers sync.WaitGroup
 			defer servers.Wait()
 			pool := client.NewPool(client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
