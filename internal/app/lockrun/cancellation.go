@@ -17,7 +17,7 @@ type cancellation struct {
 	signals signalSet
 	// groups has the process groups that existed.
 	groups map[int]bool
-	// leaders has the session leaders that had a parent in the job, by PID.
+	// leaders has the session leaders that had a parent in the job, or may have had one, by PID.
 	leaders map[int]processID
 	// unsignaled has the sessions in which only the leader gets the signal: su and runuser signal only their child,
 	// and that has no handler which could relay it.
@@ -55,6 +55,14 @@ func (c *cancellation) observe(members []descendant) {
 			mayRelay := r.caught.has(syscall.SIGTERM) || r.caught.has(syscall.SIGHUP)
 			c.unsignaled[r.pid] = underSu && !mayRelay
 		}
+	}
+}
+
+// addLeader records the leader of a session, which may have ended. It must follow observe.
+func (c *cancellation) addLeader(session int) {
+	if _, known := c.leaders[session]; !known {
+		leader, _ := lookUp(session)
+		c.leaders[session] = processID{session, leader.began}
 	}
 }
 

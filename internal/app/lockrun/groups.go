@@ -23,13 +23,40 @@ func (p *process) recipients(known map[int]bool) []descendant {
 
 // cancel forwards the signal of e, and records the cancellation.
 func (p *process) cancel(e event) {
+	// The command can end the leader of a step's session as soon as it has the signal.
+	before := p.commandTree()
 	p.cancellation.begin(e)
 	members, reached := p.signalOwnGroup(e.Signal, e.Delivered)
 	if !e.Delivered && reached == noGroup { // The signal is still to be sent.
 		p.cancellation.begin(e)
 	}
 	p.sendAll(e.Signal, members, p.inCommandGroup, reached)
-	p.cancellation.observe(members)
+	p.cancellation.observe(slices.Concat(before, members))
+	if e.Delivered {
+		p.observeLate()
+	}
+}
+
+// commandTree returns at least those recipients that descend from the command. It avoids the process table if it can,
+// because it delays a signal; see signalOwnGroup.
+func (p *process) commandTree() []descendant {
+	if p.hasExited() {
+		return p.recipients(nil)
+	}
+	if members, ok := subtree(p.cmd.Process.Pid); ok {
+		return members
+	}
+	return p.recipients(nil)
+}
+
+// observeLate records the sessions of steps after a signal that has reached the job directly. The leader of such a
+// session may have ended already. Unlike a daemon that has forked twice, its step still has the job's standard error.
+func (p *process) observeLate() {
+	for _, r := range p.recipients(nil) {
+		if p.inOtherSession(r) && r.writesErrorsTo(p.stderr) && !r.startedAfter(p.cancellation.latest) {
+			p.cancellation.addLeader(r.session)
+		}
+	}
 }
 
 // forward sends s to the command's group, and resumes its stopped members. If delivered is set, the shared group has already received s.

@@ -135,6 +135,56 @@ func TestStepInOtherSessionIsNotSpared(t *testing.T) {
 	}
 }
 
+// The runner ends the leader of its step's session faster than the guardian reads the process table, which the
+// runner's other children make long. The step does not have the job's standard error.
+func TestStepOfQuickRunnerIsNotSpared(t *testing.T) {
+	for range 5 {
+		t.Run("", func(t *testing.T) {
+			p, out := shell(t, true, preamble+`trap 'kill -9 $!; exit 0' TERM
+				for i in $(seq 100); do sleep 100 & done
+				setsid sh -c 'sh -c "$idle"; :' 2>/dev/null & wait`)
+			step := nextProcess(t, out)
+			p.cancel(event{Signal: syscall.SIGTERM})
+			<-p.exited
+			awaitEnd(t, step.session)
+			p.spareDaemons()
+			if !isLeftover(p, step) {
+				t.Error("the step is spared")
+			}
+		})
+	}
+}
+
+// The leader of a session has ended before the guardian learns of the signal.
+func TestSessionWithoutLeader(t *testing.T) {
+	ctrlC := func(w *supervisor) { w.pass(event{Signal: syscall.SIGINT, Delivered: true, Noticed: currentMoment()}) }
+	toHolder := func(w *supervisor) { w.pass(event{Signal: syscall.SIGTERM}) }
+	toAll := func(w *supervisor) { toHolder(w); w.passOwn(syscall.SIGTERM) }
+	for name, x := range map[string]struct {
+		signal      func(*supervisor)
+		redirection string
+		spared      bool
+	}{
+		"step, Ctrl-C":                  {ctrlC, "", false},
+		"step, SIGTERM to all":          {toAll, "", false},
+		"daemon, Ctrl-C":                {ctrlC, "exec 2>/dev/null;", true},
+		"daemon, SIGTERM to all":        {toAll, "exec 2>/dev/null;", true},
+		"daemon, SIGTERM to the holder": {toHolder, "", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, out := shell(t, false, preamble+x.redirection+`setsid sh -c 'sh -c "$idle" &'; :`)
+			r := nextProcess(t, out)
+			<-p.exited
+			awaitEnd(t, r.session)
+			x.signal(&supervisor{p: p})
+			p.spareDaemons()
+			if isLeftover(p, r) == x.spared {
+				t.Errorf("spared %t, want %t", !x.spared, x.spared)
+			}
+		})
+	}
+}
+
 // The step ignores SIGHUP, and has no handler during its cleanup. Its child is newer than the signal.
 func TestCleanupIsNotSpared(t *testing.T) {
 	p, out := shell(t, true, preamble+`trap : TERM; trap 'exit 0' USR1

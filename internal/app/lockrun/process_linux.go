@@ -137,6 +137,28 @@ func children() map[int][]descendant {
 	return table
 }
 
+// subtree returns a process and its descendants, parents first, without nested jobs. Its cost does not grow with the
+// number of unrelated processes. ok is false if the kernel does not list the children of the process.
+func subtree(pid int) (members []descendant, ok bool) {
+	root, found := lookUp(pid)
+	if !found || !hasTable() || isHelper(root) {
+		return nil, false
+	}
+	members = []descendant{root}
+	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
+	threads, _ := os.ReadDir(tasks) // empty if the process has ended
+	for _, thread := range threads {
+		list, err := os.ReadFile(tasks + thread.Name() + "/children")
+		ok = ok || err == nil
+		for field := range strings.FieldsSeq(string(list)) {
+			child, _ := strconv.Atoi(field)
+			below, _ := subtree(child)
+			members = append(members, below...)
+		}
+	}
+	return members, ok
+}
+
 // Positions in /proc/PID/stat after the name of the command, which ends with the last parenthesis.
 const (
 	statParent  = 1

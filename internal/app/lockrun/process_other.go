@@ -29,3 +29,5 @@ func lookUp(int) (descendant, bool) { return descendant{}, false }
 func setName(string)                {}
 
 func (tree) members(map[int]bool, func(descendant) bool) []descendant { return nil }
+
+func subtree(int) ([]descendant, bool) { return nil, false }

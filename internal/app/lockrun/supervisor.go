@@ -20,6 +20,7 @@ const (
 type job interface {
 	signal(syscall.Signal)
 	cancel(event)
+	observeLate()
 	forward(s syscall.Signal, delivered bool)
 	terminateAll(forwarded bool)
 	terminateOtherGroups()
@@ -107,7 +108,7 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 		case s := <-signals:
 			// Until the guardian has its own session, it gets the keyboard's signals together with the holder.
 			if !w.spec.Terminal || !slices.Contains(keys, s) {
-				w.pass(event{Signal: s.(syscall.Signal)})
+				w.passOwn(s.(syscall.Signal))
 			}
 		case <-w.termAt.C:
 			w.lose(w.notRenewed())
@@ -189,6 +190,14 @@ func (w *supervisor) lose(why string) {
 		w.killAt.Reset(time.Until(w.graceEnds))
 		w.p.terminateAll(w.gotWithin(syscall.SIGTERM, w.spec.Grace)) // A second SIGTERM would end a cleanup.
 		w.logf("%s; stopping the command", why)
+	}
+}
+
+// passOwn forwards a signal that the guardian has received. Its sender may have signaled every process, as systemd does.
+func (w *supervisor) passOwn(s syscall.Signal) {
+	w.pass(event{Signal: s})
+	if w.groupCancelled && w.cancelled == s && !w.wait.active() {
+		w.p.observeLate()
 	}
 }
 
