@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"flag"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,6 +73,23 @@ func normalizeSettings(args []string) (out []string) {
 		out = append(out, "--"+key)
 	}
 	return out
+}
+
+// decimalValue is the value of an integer flag that ignores leading zeros.
+type decimalValue struct{ flag.Getter }
+
+func (v decimalValue) Set(typed string) error { return v.Getter.Set(config.TrimLeadingZeros(typed)) }
+
+// readAsDecimal makes f, if it is an integer flag, read 010 as ten. Package flag would read it as octal.
+func readAsDecimal(f *flag.Flag) {
+	value, ok := f.Value.(flag.Getter)
+	if !ok {
+		return
+	}
+	switch value.Get().(type) {
+	case int, int64, uint, uint64:
+		f.Value = decimalValue{value}
+	}
 }
 
 func flagNames(flags []cli.Flag) (names []string) {

@@ -60,11 +60,13 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action action
 		Action: func(c *cli.Context) error {
 			set := flag.NewFlagSet(name, flag.ContinueOnError)
 			set.SetOutput(io.Discard)
+			set.Usage = func() {} // cli prints the help
 			for _, f := range flags {
 				if err := f.Apply(set); err != nil {
 					return err
 				}
 			}
+			set.VisitAll(readAsDecimal)
 			args, rest := c.Args().Slice(), []string(nil)
 			if i := slices.Index(args, "--"); i >= 0 {
 				args, rest = args[:i], args[i+1:]

@@ -37,6 +37,7 @@ func TestFormsInEverySource(t *testing.T) {
 		{"request-timeout-ms", "1.5 MIN", "90000"},
 		{"history-retention-ms", "1d12h", "129600000"},
 		{"memtable-bytes", "16MiB", "16777216"},
+		{"memtable-bytes", "016MiB", "16777216"},
 		{"split-bytes", "2gb", "2147483648"},
 		{"split-bytes", "2G", "2000000000"},
 		{"split-bytes", "0.1Gi", "107374182"},

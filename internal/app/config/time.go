@@ -17,7 +17,7 @@ var earliestTime = time.UnixMilli(1e12)
 // so that it counts from the cluster's current timestamp.
 func ParseTime(typed string) (string, error) {
 	s := strings.TrimSpace(typed)
-	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
+	if n, err := strconv.ParseInt(TrimLeadingZeros(s), 0, 64); err == nil {
 		return strconv.FormatInt(n, 10), nil
 	}
 	if ago, negative := strings.CutPrefix(s, "-"); negative {

@@ -40,6 +40,9 @@ var (
 	// others.
 	thousands = regexp.MustCompile(`^[1-9]\d{0,2}([.,]\d{3})+$`)
 
+	// padded matches a decimal integer with leading zeros.
+	padded = regexp.MustCompile(`^([+-]?)(?:0_?)+(\d[\d_]*)$`)
+
 	errNotNumber = errors.New("not a number")
 	errSeparator = errors.New("write the number without a thousands separator")
 )
@@ -77,6 +80,10 @@ func parseNumber(text string, u *unit) (int64, error) {
 	}
 	return sum.Num().Int64(), nil
 }
+
+// TrimLeadingZeros removes the leading zeros of a decimal integer, which Go's syntax would take for an octal prefix. It
+// returns any other text unchanged, such as 0x100 or 0o17.
+func TrimLeadingZeros(text string) string { return padded.ReplaceAllString(text, "$1$2") }
 
 // ParseMilliseconds parses a duration such as 30s, 1h30m or 7d. A number without a unit is
 // milliseconds.
