@@ -84,6 +84,9 @@ func TestPingFindsItsServerByTLS(t *testing.T) {
 	if code, _, log := command(nested, "ping", "--config", os.DevNull); code != 0 {
 		t.Errorf("with --config and its server's address: exit %d, logged %q", code, log)
 	}
+	if code, _, log := command(nested, "ping"); code != 0 {
+		t.Errorf("in a job that has inherited its server's address: exit %d, logged %q", code, log)
+	}
 	settings, pipe, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,11 @@ import (
 	"kahuna/internal/app/config"
 )
 
+// libraryName names the pools of the subcommands. The server gives it no writers' grace, which can exceed --timeout.
+// A connection outside a pool sends HELLO for the same effect. It has no name, because a name changes what kahuna cli
+// gets from the cluster port.
+const libraryName = "kahuna-cli"
+
 // variable returns the environment's value for a flag, or "".
 func (c *invocation) variable(flag string) string { return c.getenv(config.EnvName(flag)) }
 
@@ -58,6 +63,7 @@ func (c *invocation) optionOr(flag, fromURL string) string {
 // baseOptions is clientOptions without the server's own password. Flags override a URL, which overrides the other
 // variables. Without an address, the client connects to the server that shares its environment.
 func (c *invocation) baseOptions() (o client.Options, err error) {
+	o.LibraryName = libraryName
 	var url access
 	o.Addrs, url, err = parseAddresses(c.option("addr"))
 	if err != nil {
@@ -94,26 +100,31 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	return o, nil
 }
 
-// inheritsOwnAddress reports whether kahuna lock or kahuna lease has passed on addrs, and that is the server of --config.
-func (c *invocation) inheritsOwnAddress(addrs []string) bool {
+// inheritsOwnAddress reports whether kahuna lock or kahuna lease has passed on addrs, and that is the address of
+// ownServer(more...).
+func (c *invocation) inheritsOwnAddress(addrs []string, more ...string) bool {
 	nested := c.getenv("KAHUNA_LOCK_TOKEN") != "" || c.getenv("KAHUNA_LEASE_ID") != ""
-	if !nested || c.IsSet("addr") || !c.IsSet("config") {
+	if !nested || c.IsSet("addr") {
 		return false
 	}
-	own, err := c.ownServer()
+	own, err := c.ownServer(more...)
 	return err == nil && slices.Equal(addrs, []string{reachable(own.Listen)})
 }
 
 // clientOptions returns the connection settings, with the server's own password if the command line has none. That
-// goes to an address of --addr only if --config is given too.
+// goes to an address of --addr only if --config is given too, or if a job has inherited the server's own address.
 func (c *invocation) clientOptions() (client.Options, error) {
 	o, err := c.baseOptions()
-	otherServer := c.option("addr") != "" && !c.IsSet("config")
+	givenAddress := c.option("addr") != "" && !c.IsSet("config")
 	probe := c.Command.Name == "ping" // A probe must work without access to the password.
 	needsNoLogin := probe && !c.Bool("ready")
 	switch {
-	case err != nil || o.Password != "" || otherServer || needsNoLogin:
+	case err != nil || o.Password != "" || needsNoLogin:
 		return o, err
+	case givenAddress:
+		if c.option("config") != "" && c.inheritsOwnAddress(o.Addrs, "config") {
+			o.GetPassword = c.passwordOnDemand(o)
+		}
 	case c.followsConfig() && !probe:
 		own, err := c.ownServer(passwordKeys...)
 		if err != nil {

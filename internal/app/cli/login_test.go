@@ -91,6 +91,27 @@ func TestSettingsFileLogsIn(t *testing.T) {
 	}
 }
 
+func TestJobLogsInWithSettingsFile(t *testing.T) {
+	addr := spawn(t, t.TempDir()).await("ready")["listen"].(string)
+	expect := func(file, marker string, want int) {
+		t.Helper()
+		env := []string{"KAHUNA_ADDR=" + addr, "KAHUNA_CONFIG=" + file, marker}
+		for _, line := range []string{"kv set k v", "seq next s", "locks", "cli PING", "status"} {
+			if code, _, log := command(env, strings.Fields(line)...); code != want {
+				t.Errorf("%s with %q: exit %d, logged %q; want %d", line, env, code, log, want)
+			}
+		}
+	}
+	file := settingsFile(t, addr, "secret")
+	expect(file, "KAHUNA_LOCK_TOKEN=1", 0) // The server would reject the password.
+	expect(file+".missing", "KAHUNA_LOCK_TOKEN=1", 0)
+	command(nil, "cli", "CONFIG", "SET", "requirepass", "secret", "--addr", addr)
+	expect(file, "KAHUNA_LOCK_TOKEN=1", 0)
+	expect(file, "KAHUNA_LEASE_ID=1", 0)
+	expect(file, "NO_JOB=1", exit.NoPermission)
+	expect(settingsFile(t, "127.0.0.1:1", "secret"), "KAHUNA_LOCK_TOKEN=1", exit.NoPermission)
+}
+
 func settingsFile(t *testing.T, listen, password string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "kahuna.toml")
