@@ -115,6 +115,9 @@ func (d *download) do(args ...string) (client.Reply, error) {
 }
 
 func (d *download) copyTo(w io.Writer) error {
+	if err := d.chooseServer(); err != nil {
+		return err
+	}
 	if err := d.try(client.Policy{Repeatable: true, Harmless: true}, d.open); err != nil {
 		return backupFailure(d.ctx, err)
 	}

@@ -154,6 +154,14 @@ func importKeys(c *invocation) error {
 	o.Restarting = func(why error) { c.warn("%s; starting the import again", text.Escape(why.Error())) }
 	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer release()
+	c.ctx = ctx
+	target := newSession(c, o.Target)
+	err = target.chooseServer()
+	target.close()
+	if err != nil {
+		return fmt.Errorf("target: %w", err)
+	}
+	o.Target = target.options
 	r, err := importer.Run(ctx, o)
 	copied, skipped := r.Counts()
 	switch {

@@ -49,6 +49,9 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
 	defer cancel()
+	if err := c.chooseServer(); err != nil {
+		return 0, err
+	}
 	if _, err := c.read(); err != nil { // Unlike a pool, this gives up early if no server accepts a connection.
 		return 0, err
 	}

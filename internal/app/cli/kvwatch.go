@@ -38,6 +38,9 @@ func kvWatch(c *session) error {
 	if at != "" {
 		options = []string{"SINCE", at}
 	}
+	if err := c.chooseServer(); err != nil {
+		return err
+	}
 	escape, printed := escaperFor(c.out), uint64(0)
 	for {
 		position, changes, err := readChanges(c, options)

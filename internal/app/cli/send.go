@@ -83,6 +83,21 @@ func checkSendable(args []string) error {
 	return nil
 }
 
+// worksOnData reports whether a command works on the cluster's data, so that any node may serve it. The other commands
+// inspect or administer the node that they reach, which an operator needs most while that node is cut off.
+func worksOnData(args []string) bool {
+	rows, err := helpRows(args)
+	if err != nil { // This release does not know the command.
+		return false
+	}
+	switch row := rows[0]; row.Group {
+	case "cluster", "connection", "server":
+		return row.HasKeys || row.Name == "swapdb"
+	default:
+		return row.FullName() != "script|kill"
+	}
+}
+
 // send retries only the connection. Even TRYAGAIN is no reason to repeat the command, because a script can return that
 // error after it has written.
 func send(c *invocation) error {
@@ -112,8 +127,13 @@ func send(c *invocation) error {
 		ctx, cancel = context.WithTimeout(ctx, c.Duration("timeout"))
 		defer cancel()
 	}
-	s := &session{c, client.New(o), o}
-	defer s.client.Close()
+	s := newSession(c, o)
+	defer s.close()
+	if worksOnData(c.args) {
+		if err := s.chooseServer(); err != nil {
+			return err
+		}
+	}
 	if _, err := s.read(); err != nil { // This connects, and selects RESP3.
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
@@ -17,7 +18,16 @@ type session struct {
 	*invocation
 	client  *client.Client
 	options client.Options
+	// timeout is the time for a request with its retries: --timeout, less what chooseServer has used.
+	timeout time.Duration
 }
+
+func newSession(c *invocation, o client.Options) *session {
+	return &session{invocation: c, client: client.New(o), options: o, timeout: c.Duration("timeout")}
+}
+
+// close closes the current client, which chooseServer may have replaced.
+func (c *session) close() { c.client.Close() }
 
 // connected returns an action that runs fn with a client for the connection flags.
 func connected(fn func(*session) error) action {
@@ -26,28 +36,57 @@ func connected(fn func(*session) error) action {
 		if err != nil {
 			return err
 		}
-		s := &session{c, client.New(o), o}
-		defer s.client.Close()
+		s := newSession(c, o)
+		defer s.close()
 		return fn(s)
 	}
 }
 
 // try retries a request until it succeeds, the policy forbids another attempt, or --timeout expires.
 func (c *session) try(policy client.Policy, request func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
 	defer cancel()
 	policy.Unreachable = unreachableTimeout
 	return hintTLS(&c.options, c.client.Try(ctx, policy, request))
 }
 
-// call sends one command and returns its reply. It retries errors that guarantee no effect and, if
+// call sends one write and returns its reply. It retries errors that guarantee no effect and, if
 // repeatable, also those with an unknown outcome.
 func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err error) {
-	err = c.try(client.Policy{Repeatable: repeatable}, func(ctx context.Context) (err error) {
+	if err := c.chooseServer(); err != nil {
+		return reply, err
+	}
+	policy := client.Policy{Repeatable: repeatable, Attempt: c.timeout}
+	if len(c.options.Addrs) > 1 && !repeatable {
+		// The write can still find its node cut off. CLUSTERDOWN takes just over half of the default timeout, and Try
+		// begins no attempt that has less time than the previous one took. So a retry may end a little later.
+		c.timeout += min(c.timeout/10, time.Second)
+	}
+	var uncertain error
+	err = c.try(policy, func(ctx context.Context) (err error) {
+		if err := c.greet(ctx); err != nil {
+			return err
+		}
 		reply, err = c.client.Do(ctx, args...)
+		if client.Uncertain(err) {
+			uncertain = err
+		}
 		return err
 	})
+	if uncertain != nil && client.Unchanged(err) {
+		err = uncertain
+	}
 	return reply, clientFailure(err)
+}
+
+// greet sends HELLO before a write; see libraryName. A server that does not reply counts as unreachable, because it
+// has not got the write.
+func (c *session) greet(ctx context.Context) error {
+	_, err := c.client.Do(ctx, "HELLO")
+	if client.Uncertain(err) {
+		return &client.UnreachableError{Err: err}
+	}
+	return err
 }
 
 // read pipelines read-only commands, and retries them until all succeed. An unknown outcome only
@@ -55,7 +94,7 @@ func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err
 func (c *session) read(commands ...[]string) (replies []client.Reply, err error) {
 	policy := client.Policy{Repeatable: true, Harmless: true}
 	if len(c.options.Addrs) > 1 {
-		policy.Attempt = c.Duration("timeout") / 2 // leaves time for another server
+		policy.Attempt = c.timeout / 2 // leaves time for another server
 	}
 	err = c.try(policy, func(ctx context.Context) (err error) {
 		replies, err = c.pipeline(ctx, commands...)

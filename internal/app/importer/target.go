@@ -15,11 +15,13 @@ import (
 type target struct {
 	client  *client.Client
 	timeout time.Duration
+	// greeted is set once the connection has sent HELLO. Its writes then get no writers' grace, which can exceed timeout.
+	greeted bool
 }
 
 func newTarget(o client.Options, db int, timeout time.Duration) *target {
 	o.DB = db
-	return &target{client.New(o), timeout}
+	return &target{client: client.New(o), timeout: timeout}
 }
 
 // send runs commands that may be repeated, until none fails for a temporary reason. Other error
@@ -28,18 +30,30 @@ func (t *target) send(ctx context.Context, commands ...[]string) (replies []clie
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	err = t.client.Try(ctx, client.Policy{Repeatable: true, Unreachable: unreachableTimeout}, func(ctx context.Context) (err error) {
-		replies, err = t.client.Pipeline(ctx, commands...)
-		for i := 0; err == nil && i < len(replies); i++ {
-			if e := replies[i].Err(); client.Unchanged(e) || client.Uncertain(e) || hasPrefix(e, "NOAUTH") {
-				err = e
-			}
-		}
+		replies, err = t.attempt(ctx, commands)
+		t.greeted = err == nil // Try reconnects after an error.
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("target: %w", err)
 	}
 	return replies, nil
+}
+
+// attempt is send without retries.
+func (t *target) attempt(ctx context.Context, commands [][]string) ([]client.Reply, error) {
+	if !t.greeted {
+		if _, err := t.client.Do(ctx, "HELLO"); err != nil {
+			return nil, err
+		}
+	}
+	replies, err := t.client.Pipeline(ctx, commands...)
+	for _, r := range replies {
+		if err := r.Err(); client.Unchanged(err) || client.Uncertain(err) || hasPrefix(err, "NOAUTH") {
+			return nil, err
+		}
+	}
+	return replies, err
 }
 
 // hasPrefix reports whether err is an error reply with one of the prefixes.

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"kahuna/client"
+)
+
+// headStartMax is how long chooseServer waits for the first address before it also asks the others.
+const headStartMax = time.Second
+
+// serverState is what CLUSTER INFO has shown about a server. A server answers that command from memory, so a slow
+// cluster does not delay the reply. A higher state is a better choice.
+type serverState int
+
+const (
+	stateUnknown     serverState = iota // has not replied
+	stateLeaderless                     // knows no leader of some partition, as when it is cut off
+	stateUndisclosed                    // has refused the command, usually because of the user's ACL
+	stateServing                        // knows a leader of every partition
+)
+
+func (s serverState) mayServe() bool { return s >= stateUndisclosed }
+
+// candidate is a client that has asked its server for CLUSTER INFO.
+type candidate struct {
+	client *client.Client
+	state  serverState
+	// refusal is the reply to a failed login, which every server would give.
+	refusal error
+}
+
+// chooseServer connects the session to a server that can serve data, if there are several addresses. A write needs
+// that, because it cannot leave a server that has not replied. So does a request that may take long.
+//
+// The choice only changes the order of the addresses. If no server qualifies, the request is still sent, because its
+// own partition may have a leader. The only error is a failed login.
+func (c *session) chooseServer() error {
+	if len(c.options.Addrs) == 1 {
+		return nil
+	}
+	began := time.Now()
+	best := bestCandidate(c.ctx, c.options, c.timeout)
+	c.timeout -= time.Since(began)
+	if best.state != stateUnknown {
+		c.client = best.client
+		c.options = startingAt(c.options, slices.Index(c.options.Addrs, best.client.Addr()))
+	}
+	return clientFailure(best.refusal)
+}
+
+// bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
+// candidate, so a distant client loses no time. The search takes at most half of timeout.
+func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	candidates := make(chan candidate)
+	asked := 0
+	askUpTo := func(n int) {
+		for ; asked < n; asked++ {
+			go offerCandidate(ctx, startingAt(o, asked), candidates)
+		}
+	}
+	askUpTo(1)
+	headStart := min(timeout/4, headStartMax)
+	firstIsLate, expired := time.After(headStart), time.After(timeout/2)
+	var othersAreLate <-chan time.Time // nil until a server has replied
+	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {
+		select {
+		case next := <-candidates:
+			pending--
+			if next.state > best.state {
+				best, next = next, best
+				othersAreLate = time.After(headStart)
+			}
+			if next.client != nil {
+				next.client.Close()
+			}
+			if !best.state.mayServe() {
+				askUpTo(len(o.Addrs))
+			}
+		case <-firstIsLate:
+			askUpTo(len(o.Addrs))
+		case <-othersAreLate:
+			return best
+		case <-expired:
+			return best
+		case <-ctx.Done():
+			return best
+		}
+	}
+	return best
+}
+
+// offerCandidate sends a candidate to out, or closes its client if ctx ends first.
+func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate) {
+	c := candidate{client: client.New(o)}
+	replies, err := c.client.Pipeline(ctx, []string{"CLUSTER", "INFO"})
+	switch {
+	case client.Unchanged(err), client.Uncertain(err):
+	case err != nil:
+		c.state, c.refusal = stateUndisclosed, err
+	case client.Unchanged(replies[0].Err()):
+	case replies[0].Err() != nil:
+		c.state = stateUndisclosed
+		c.client.Close() // The server may have rejected the connection, as in protected mode.
+	case strings.Contains(replies[0].Text, "cluster_state:ok"):
+		c.state = stateServing
+	default:
+		c.state = stateLeaderless
+	}
+	select {
+	case out <- c:
+	case <-ctx.Done():
+		c.client.Close()
+	}
+}
+
+// startingAt returns o with its addresses rotated, so that the one with an index comes first.
+func startingAt(o client.Options, index int) client.Options {
+	o.Addrs = slices.Concat(o.Addrs[index:], o.Addrs[:index])
+	return o
+}

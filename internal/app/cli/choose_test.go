@@ -1,0 +1,232 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/redis/resp"
+)
+
+// stubNode imitates a node. It takes any command that it does not know for a write.
+type stubNode struct {
+	frozen    bool
+	info      string        // the reply to CLUSTER INFO
+	reply     string        // the reply to a write; if it is empty, the node closes the connection
+	roundTrip time.Duration // delays every reply
+	writeTime time.Duration // also delays the reply to a write
+}
+
+const (
+	infoOK      = "+cluster_state:ok"
+	infoFail    = "+cluster_state:fail"
+	infoRefused = "-NOPERM no"
+	clusterDown = "-CLUSTERDOWN no leader"
+)
+
+// serve calls received for each write.
+func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
+	defer c.Close()
+	greeted := false
+	for in := bufio.NewReader(c); ; {
+		request, err := resp.ReadReply(in)
+		if err != nil {
+			return
+		}
+		reply, delay := "+OK", n.roundTrip
+		switch request.Parts[0].Text {
+		case "AUTH", "CLIENT", "SELECT":
+		case "HELLO":
+			greeted = true
+		case "PING":
+			reply = "+PONG"
+		case "CLUSTER":
+			reply = n.info
+		default:
+			received(greeted)
+			reply, delay = n.reply, delay+n.writeTime
+		}
+		if n.frozen {
+			continue
+		}
+		if reply == "" {
+			return
+		}
+		time.Sleep(delay)
+		io.WriteString(c, reply+"\r\n")
+	}
+}
+
+// listen serves on a free port until the test ends.
+func (n stubNode) listen(t *testing.T, received func(greeted bool)) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			serving.Go(func() { n.serve(c, received) })
+		}
+	})
+	t.Cleanup(func() { l.Close(); serving.Wait() })
+	return l.Addr().String()
+}
+
+func TestWriteChoosesItsServer(t *testing.T) {
+	const s, requestTimeout = time.Second, 5010 * time.Millisecond
+	var (
+		healthy      = stubNode{info: infoOK, reply: ":1"}
+		frozen       = stubNode{frozen: true}
+		cutOff       = stubNode{info: infoFail, reply: clusterDown, writeTime: requestTimeout}
+		justCutOff   = stubNode{info: infoOK, reply: clusterDown, writeTime: requestTimeout}
+		narrow       = stubNode{info: infoRefused, reply: ":1"}
+		narrowCutOff = stubNode{info: infoRefused, reply: clusterDown, writeTime: requestTimeout}
+		partlyLed    = stubNode{info: infoFail, reply: ":1"}
+		slowDisk     = stubNode{info: infoOK, reply: ":1", writeTime: 9900 * time.Millisecond}
+		distant      = stubNode{info: infoOK, reply: ":1", roundTrip: 1500 * time.Millisecond}
+		hangs        = stubNode{info: infoOK, reply: ":1", writeTime: time.Minute}
+		crashes      = stubNode{info: infoOK}
+	)
+	for name, x := range map[string]struct {
+		nodes      []stubNode // at the addresses a, b and c
+		timeout    time.Duration
+		repeatable bool
+		code       int
+		writtenTo  string
+		within     time.Duration
+	}{
+		"healthy":                    {nodes: []stubNode{healthy, healthy}, writtenTo: "a"},
+		"cut off":                    {nodes: []stubNode{cutOff, healthy}, writtenTo: "b"},
+		"frozen":                     {nodes: []stubNode{frozen, healthy}, writtenTo: "b", within: s},
+		"two bad nodes":              {nodes: []stubNode{frozen, cutOff, healthy}, writtenTo: "c", within: s},
+		"short timeout":              {nodes: []stubNode{frozen, healthy}, timeout: s, writtenTo: "b", within: s / 4},
+		"just cut off":               {nodes: []stubNode{justCutOff, healthy}, writtenTo: "ab", within: 6 * s},
+		"narrow ACL, cut off":        {nodes: []stubNode{narrowCutOff, narrow}, writtenTo: "ab", within: 6 * s},
+		"narrow ACL, frozen":         {nodes: []stubNode{frozen, narrow}, writtenTo: "b", within: s},
+		"narrow ACL, no majority":    {nodes: []stubNode{narrowCutOff, narrowCutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
+		"no majority":                {nodes: []stubNode{cutOff, frozen, frozen}, code: exit.Unavailable, writtenTo: "a", within: 7 * s},
+		"all frozen":                 {nodes: []stubNode{frozen, frozen}, code: exit.Unavailable, within: 10 * s},
+		"other partition is down":    {nodes: []stubNode{partlyLed, partlyLed}, writtenTo: "a"},
+		"election":                   {nodes: []stubNode{cutOff, partlyLed}, writtenTo: "ab", within: 6 * s},
+		"all cut off":                {nodes: []stubNode{cutOff, cutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
+		"slow disks":                 {nodes: []stubNode{slowDisk, slowDisk}, writtenTo: "a", within: 10 * s},
+		"distant client":             {nodes: []stubNode{distant, distant}, writtenTo: "a", within: 6 * s},
+		"one address":                {nodes: []stubNode{cutOff}, code: exit.Unavailable, writtenTo: "a", within: requestTimeout},
+		"timeout covers the choice":  {nodes: []stubNode{frozen, hangs}, code: exit.Uncertain, writtenTo: "b", within: 10 * s},
+		"lost reply":                 {nodes: []stubNode{crashes, healthy}, code: exit.Uncertain, writtenTo: "a"},
+		"lost reply, repeatable":     {nodes: []stubNode{crashes, healthy}, repeatable: true, writtenTo: "ab", within: s},
+		"lost reply, then no server": {nodes: []stubNode{crashes, frozen}, timeout: s, repeatable: true, code: exit.Uncertain, writtenTo: "a", within: s},
+	} {
+		test := func(t *testing.T, password string) {
+			var serving sync.WaitGroup
+			writtenTo := ""
+			o := client.Options{Addrs: []string{"a", "b", "c"}[:len(x.nodes)], Password: password}
+			o.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				serving.Go(func() {
+					x.nodes[addr[0]-'a'].serve(theirs, func(greeted bool) {
+						if !greeted {
+							t.Error("no HELLO precedes the write, so it would wait for a grace")
+						}
+						if !x.repeatable || !strings.Contains(writtenTo, addr) {
+							writtenTo += addr
+						}
+					})
+				})
+				return ours, nil
+			}
+			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: cmp.Or(x.timeout, callTimeoutDefault)}
+			began := time.Now()
+			_, err := c.call(x.repeatable, "SEQNEXT", "s")
+			took := time.Since(began)
+			c.close()
+			synctest.Wait()
+			serving.Wait()
+			if exit.Code(err) != x.code || writtenTo != x.writtenTo || took > x.within {
+				t.Errorf("exit %d after %v and writes to %q; want %d, %v, %q: %v", exit.Code(err), took, writtenTo, x.code, x.within, x.writtenTo, err)
+			}
+		}
+		for _, password := range []string{"", "secret"} {
+			t.Run(name+" "+password, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, password) }) })
+		}
+	}
+}
+
+func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
+	good := spawn(t, t.TempDir()).await("ready")["listen"].(string)
+	run := func(line string) string {
+		_, out, _ := command([]string{"KAHUNA_ADDR=" + good}, strings.Fields(line)...)
+		return strings.TrimSpace(out)
+	}
+	since := run("cli TIMESTAMP")
+	holds := "KAHUNA_LOCK_TOKEN=" + run("cli LOCK x me 600000") + " " + run("cli LOCK y me 600000")
+	run("kv set old v")
+	for _, line := range []string{"kv set k v", "kv set fenced v --if-held", "kv watch old --count 1 --since " + since,
+		"seq next s", "cli INCR n", "backup -",
+		"import redis://" + good + "/1 --db 0"} {
+		bad := stubNode{frozen: true}.listen(t, func(bool) { t.Errorf("%s: the frozen node has got the request", line) })
+		t.Run(strings.Fields(line)[0], func(t *testing.T) {
+			env := []string{"KAHUNA_ADDR=" + bad + "," + good, "KAHUNA_LOCK_NAME=x y", holds}
+			ctx, cancel := context.WithTimeout(t.Context(), watchBlock)
+			defer cancel()
+			var log strings.Builder
+			p := program{out: io.Discard, log: &log, environ: env}
+			if code := p.run(ctx, strings.Fields("kahuna "+line+" --timeout 10m")); code != 0 {
+				t.Errorf("%s: exit %d, logged %q", line, code, log.String())
+			}
+		})
+	}
+}
+
+func TestOnlyPoolsNameThemselves(t *testing.T) {
+	addr := spawn(t, t.TempDir()).await("ready")["listen"].(string)
+	if _, out, _ := command(nil, "cli", "CLIENT", "INFO", "--db", "1", "--addr", addr); !strings.Contains(out, "lib-name= ") {
+		t.Errorf("the connection of kahuna cli is %q", out)
+	}
+	app := program{}.app()
+	app.Commands = append(app.Commands, callCommand("check", "", "", 0, 0, func(c *session) error {
+		pool := client.NewPool(c.options)
+		defer pool.Close()
+		info, err := pool.Do(t.Context(), "CLIENT", "INFO")
+		if !strings.Contains(info.Text, "lib-name=kahuna-cli ") {
+			t.Errorf("the connection of a pool is %q", info.Text)
+		}
+		return err
+	}))
+	if err := app.Run([]string{"kahuna", "check", "--addr", addr}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestNodeCommandsStayOnACutOffNode(t *testing.T) {
+	cutOff := stubNode{info: infoFail, reply: clusterDown}.listen(t, func(bool) {})
+	healthy := stubNode{info: infoOK, reply: ":1"}.listen(t, func(bool) {})
+	for line, want := range map[string]string{"ping --json": cutOff, "ping --ready": "CLUSTERDOWN", "cli CLUSTER INFO": "fail", "cli NODE LIST": "CLUSTERDOWN"} {
+		if _, out, log := command(nil, strings.Fields(line+" --timeout 1m --addr "+cutOff+","+healthy)...); !strings.Contains(out+log, want) {
+			t.Errorf("%s: printed %q, logged %q; want %q", line, out, log, want)
+		}
+	}
+}
+
+func TestWorksOnData(t *testing.T) {
+	for want, lines := range map[bool]string{
+		true:  "GET k, incr n, LEASE GRANT 1, EVAL s 0, SCAN 0, PUBLISH c m, MEMORY USAGE k, SWAPDB 0 1, LOCKBREAK l",
+		false: "PING, INFO, CLIENT LIST, CONFIG SET a b, MONITOR, SCRIPT KILL, NODE LEAVE, BACKUP TO f, ACL LOG, UNKNOWN, ",
+	} {
+		for line := range strings.SplitSeq(lines, ", ") {
+			if worksOnData(strings.Split(line, " ")) != want {
+				t.Errorf("%q: got %t", line, !want)
+			}
+		}
+	}
+}
