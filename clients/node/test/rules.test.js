@@ -113,7 +113,8 @@ simulated("an overdue connection is closed", async (client, server) => {
 });
 
 test("a connection discards a late reply", async (t) => {
-  const replies = { first: "$5\r\nfirst\r\n", last: "$4\r\nlate\r\n$4\r\nlast\r\n" };
+  // The refusal of CLIENT SETINFO is late too, and the first call does not wait for it.
+  const replies = { first: "$5\r\nfirst\r\n", last: "-ERR unknown\r\n$4\r\nlate\r\n$4\r\nlast\r\n" };
   const listener = createServer((socket) => createInterface(socket).on("line", (line) => socket.write(replies[line] ?? "")));
   t.after(() => listener.close());
   await once(listener.listen(0, "127.0.0.1"), "listening");
