@@ -99,7 +99,7 @@ func connectionRows() []command.Row {
 			Summary: "Return the message."},
 		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname] [REPLYTIME]]", Since: "6.0.0",
 			Parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information. " +
-				"REPLYTIME adds estimates of how long a reply takes."},
+				"REPLYTIME adds estimates of how long a reply takes, and the cluster_state of CLUSTER INFO."},
 		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Parse: parseAuth,
 			Summary: "Authenticate this connection."},
 		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Parse: data.ParseSelect,

@@ -33,7 +33,8 @@ func (s *Session) replyTimeFields() command.Map {
 	}
 	times.Usual = max(times.Usual, 2*s.longestDelayOfUser())
 	times.Longest = max(times.Longest, times.Usual)
-	return command.Map{{"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()}}
+	topology := s.h.Cluster.Topology()
+	return command.Map{{"cluster-state", topology.State()}, {"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()}}
 }
 
 // longestDelayOfUser returns the longest replyDelay among the sessions of this session's user.

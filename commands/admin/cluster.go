@@ -164,23 +164,14 @@ func nodeLine(c *command.Call, b *strings.Builder, t *operator.Topology, index i
 
 func runClusterInfo(c *command.Call) {
 	t := c.Cluster.Topology()
-	led, size := 0, 0
-	for _, r := range t.Slots {
-		if r.Led {
-			led += int(r.To) - int(r.From) + 1
-		}
-	}
+	led, size := t.LedSlots(), 0
 	for _, slots := range data.SlotsOf(&t) {
 		if len(slots) > 0 {
 			size++
 		}
 	}
-	state := "ok"
-	if led < op.Slots {
-		state = "fail"
-	}
 	var b strings.Builder
-	for _, f := range []command.Field{{"cluster_state", state}, command.IntField("cluster_slots_assigned", op.Slots), command.IntField("cluster_slots_ok", led),
+	for _, f := range []command.Field{{"cluster_state", t.State()}, command.IntField("cluster_slots_assigned", op.Slots), command.IntField("cluster_slots_ok", led),
 		command.IntField("cluster_slots_pfail", 0), command.IntField("cluster_slots_fail", op.Slots-led),
 		command.IntField("cluster_known_nodes", len(t.Nodes)), command.IntField("cluster_size", size),
 		{"replica_staleness_ms_max",

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"kahuna/client"
@@ -12,20 +11,20 @@ import (
 // headStartMax is how long chooseServer waits for the first address before it also asks the others.
 const headStartMax = time.Second
 
-// serverState is what CLUSTER INFO has shown about a server. A server answers that command from memory, so a slow
+// serverState is what HELLO with REPLYTIME has shown about a server. That command needs no permission, and a slow
 // cluster does not delay the reply. A higher state is a better choice.
 type serverState int
 
 const (
 	stateUnknown     serverState = iota // has not replied
 	stateLeaderless                     // knows no leader of some partition, as when it is cut off
-	stateUndisclosed                    // has refused the command, usually because of the user's ACL
+	stateUndisclosed                    // has refused the command, or is older than 1.8.0
 	stateServing                        // knows a leader of every partition
 )
 
 func (s serverState) mayServe() bool { return s >= stateUndisclosed }
 
-// candidate is a client that has asked its server for CLUSTER INFO.
+// candidate is a client that has asked its server for its state.
 type candidate struct {
 	client *client.Client
 	state  serverState
@@ -98,7 +97,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 // offerCandidate sends a candidate to out, or closes its client if ctx ends first.
 func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate) {
 	c := candidate{client: client.New(o)}
-	replies, err := c.client.Pipeline(ctx, []string{"CLUSTER", "INFO"})
+	replies, err := c.client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
 	switch {
 	case client.Unchanged(err), client.Uncertain(err):
 	case err != nil:
@@ -107,7 +106,9 @@ func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate)
 	case replies[0].Err() != nil:
 		c.state = stateUndisclosed
 		c.client.Close() // The server may have rejected the connection, as in protected mode.
-	case strings.Contains(replies[0].Text, "cluster_state:ok"):
+	case replies[0].Field("cluster-state") == nil:
+		c.state = stateUndisclosed
+	case replies[0].Field("cluster-state").Text == "ok":
 		c.state = stateServing
 	default:
 		c.state = stateLeaderless

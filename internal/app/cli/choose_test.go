@@ -20,16 +20,17 @@ import (
 // stubNode imitates a node. It takes any command that it does not know for a write.
 type stubNode struct {
 	frozen    bool
-	info      string        // the reply to CLUSTER INFO
+	info      string        // the reply to HELLO with REPLYTIME
 	reply     string        // the reply to a write; if it is empty, the node closes the connection
 	roundTrip time.Duration // delays every reply
 	writeTime time.Duration // also delays the reply to a write
 }
 
 const (
-	infoOK      = "+cluster_state:ok"
-	infoFail    = "+cluster_state:fail"
-	infoRefused = "-NOPERM no"
+	infoOK      = "*2\r\n+cluster-state\r\n+ok"
+	infoFail    = "*2\r\n+cluster-state\r\n+fail"
+	infoRefused = "-ERR Syntax error"
+	infoMissing = "*0"
 	clusterDown = "-CLUSTERDOWN no leader"
 )
 
@@ -47,10 +48,11 @@ func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
 		case "AUTH", "CLIENT", "SELECT":
 		case "HELLO":
 			greeted = true
+			if len(request.Parts) == 3 {
+				reply = n.info
+			}
 		case "PING":
 			reply = "+PONG"
-		case "CLUSTER":
-			reply = n.info
 		default:
 			received(greeted)
 			reply, delay = n.reply, delay+n.writeTime
@@ -85,17 +87,17 @@ func (n stubNode) listen(t *testing.T, received func(greeted bool)) string {
 func TestWriteChoosesItsServer(t *testing.T) {
 	const s, requestTimeout = time.Second, 5010 * time.Millisecond
 	var (
-		healthy      = stubNode{info: infoOK, reply: ":1"}
-		frozen       = stubNode{frozen: true}
-		cutOff       = stubNode{info: infoFail, reply: clusterDown, writeTime: requestTimeout}
-		justCutOff   = stubNode{info: infoOK, reply: clusterDown, writeTime: requestTimeout}
-		narrow       = stubNode{info: infoRefused, reply: ":1"}
-		narrowCutOff = stubNode{info: infoRefused, reply: clusterDown, writeTime: requestTimeout}
-		partlyLed    = stubNode{info: infoFail, reply: ":1"}
-		slowDisk     = stubNode{info: infoOK, reply: ":1", writeTime: 9900 * time.Millisecond}
-		distant      = stubNode{info: infoOK, reply: ":1", roundTrip: 1500 * time.Millisecond}
-		hangs        = stubNode{info: infoOK, reply: ":1", writeTime: time.Minute}
-		crashes      = stubNode{info: infoOK}
+		healthy    = stubNode{info: infoOK, reply: ":1"}
+		frozen     = stubNode{frozen: true}
+		cutOff     = stubNode{info: infoFail, reply: clusterDown, writeTime: requestTimeout}
+		justCutOff = stubNode{info: infoOK, reply: clusterDown, writeTime: requestTimeout}
+		old        = stubNode{info: infoRefused, reply: ":1"}
+		oldCutOff  = stubNode{info: infoMissing, reply: clusterDown, writeTime: requestTimeout}
+		partlyLed  = stubNode{info: infoFail, reply: ":1"}
+		slowDisk   = stubNode{info: infoOK, reply: ":1", writeTime: 9900 * time.Millisecond}
+		distant    = stubNode{info: infoOK, reply: ":1", roundTrip: 1500 * time.Millisecond}
+		hangs      = stubNode{info: infoOK, reply: ":1", writeTime: time.Minute}
+		crashes    = stubNode{info: infoOK}
 	)
 	for name, x := range map[string]struct {
 		nodes      []stubNode // at the addresses a, b and c
@@ -111,9 +113,9 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		"two bad nodes":              {nodes: []stubNode{frozen, cutOff, healthy}, writtenTo: "c", within: s},
 		"short timeout":              {nodes: []stubNode{frozen, healthy}, timeout: s, writtenTo: "b", within: s / 4},
 		"just cut off":               {nodes: []stubNode{justCutOff, healthy}, writtenTo: "ab", within: 6 * s},
-		"narrow ACL, cut off":        {nodes: []stubNode{narrowCutOff, narrow}, writtenTo: "ab", within: 6 * s},
-		"narrow ACL, frozen":         {nodes: []stubNode{frozen, narrow}, writtenTo: "b", within: s},
-		"narrow ACL, no majority":    {nodes: []stubNode{narrowCutOff, narrowCutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
+		"old server, cut off":        {nodes: []stubNode{oldCutOff, old}, writtenTo: "ab", within: 6 * s},
+		"old server, frozen":         {nodes: []stubNode{frozen, old}, writtenTo: "b", within: s},
+		"old server, no majority":    {nodes: []stubNode{oldCutOff, oldCutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
 		"no majority":                {nodes: []stubNode{cutOff, frozen, frozen}, code: exit.Unavailable, writtenTo: "a", within: 7 * s},
 		"all frozen":                 {nodes: []stubNode{frozen, frozen}, code: exit.Unavailable, within: 10 * s},
 		"other partition is down":    {nodes: []stubNode{partlyLed, partlyLed}, writtenTo: "a"},
@@ -211,7 +213,7 @@ func TestOnlyPoolsNameThemselves(t *testing.T) {
 func TestNodeCommandsStayOnACutOffNode(t *testing.T) {
 	cutOff := stubNode{info: infoFail, reply: clusterDown}.listen(t, func(bool) {})
 	healthy := stubNode{info: infoOK, reply: ":1"}.listen(t, func(bool) {})
-	for line, want := range map[string]string{"ping --json": cutOff, "ping --ready": "CLUSTERDOWN", "cli CLUSTER INFO": "fail", "cli NODE LIST": "CLUSTERDOWN"} {
+	for line, want := range map[string]string{"ping --json": cutOff, "ping --ready": "CLUSTERDOWN", "cli CLUSTER INFO": "CLUSTERDOWN", "cli NODE LIST": "CLUSTERDOWN"} {
 		if _, out, log := command(nil, strings.Fields(line+" --timeout 1m --addr "+cutOff+","+healthy)...); !strings.Contains(out+log, want) {
 			t.Errorf("%s: printed %q, logged %q; want %q", line, out, log, want)
 		}

@@ -157,3 +157,17 @@ func TestCutOffNodeRefusesAtOnceAfterRole(t *testing.T) {
 		operator.want(2, "INCR n")
 	})
 }
+
+func TestEveryUserLearnsThatItsNodeIsCutOff(t *testing.T) {
+	simulate(t, config.Default(), 3, func(s *simulated) {
+		c := s.keep(0, "ACL SETUSER narrow on >secret", "AUTH narrow secret")
+		for _, want := range []string{"cluster-state ok", "cluster-state fail"} {
+			if got := plain(c.do("HELLO 2 REPLYTIME")); !strings.Contains(got, want) {
+				s.t.Errorf("got %q, want %q", got, want)
+			}
+			s.Net.Isolate(clustertest.Address(0))
+			time.Sleep(5 * time.Second)
+		}
+		s.Net.Heal()
+	})
+}

@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
 )
 
 // Cluster-aware clients expect one node per slot. That node is the leader of the partition in which
@@ -32,6 +33,24 @@ type Topology struct {
 	Slots       []SlotRange      // all slots, in order
 	Unreachable []bool           // by index in Nodes: whether this node finds it unreachable
 	Epoch       uint64           // version of the cluster state
+}
+
+// State returns "ok" if the node knows a leader for every slot, and otherwise "fail".
+func (t *Topology) State() string {
+	if t.LedSlots() < op.Slots {
+		return "fail"
+	}
+	return "ok"
+}
+
+// LedSlots returns the number of slots whose leader the node knows.
+func (t *Topology) LedSlots() (n int) {
+	for _, r := range t.Slots {
+		if r.Led {
+			n += int(r.To) - int(r.From) + 1
+		}
+	}
+	return n
 }
 
 // IsUnreachable reports whether the node at an index of Nodes has stopped responding to this one.
