@@ -27,8 +27,8 @@ type guard struct {
 	// commands and writes are those of the last attempt.
 	commands [][]string
 	writes   []outsideWrite
-	// causes has the names whose outside writes have caused a conflict.
-	causes map[writtenName]bool
+	// causes has the outside writes that have caused a conflict.
+	causes map[use]bool
 }
 
 // writtenName is a key or a sequence.
@@ -37,9 +37,33 @@ type writtenName struct {
 	text     string
 }
 
+// use is the way in which a request outside the transaction has used a name. The reply to a command does not show whether
+// it has written, so only the same command with the name as the same argument counts as its repetition.
+type use struct {
+	name writtenName
+	// command and argument are zero for a sequence and for a nested transaction, whose writes are known.
+	command  string
+	argument int
+}
+
+// usesOf returns what a command may write each time that it runs. Any argument may be a key.
+func usesOf(args []string) (uses []use) {
+	command := strings.ToUpper(args[0])
+	if command == "SEQNEXT" && len(args) > 1 {
+		if slices.ContainsFunc(args[2:], func(option string) bool { return strings.EqualFold(option, "IDEM") }) {
+			return nil
+		}
+		return []use{{name: writtenName{sequence: true, text: args[1]}}}
+	}
+	for i, arg := range args[1:] {
+		uses = append(uses, use{writtenName{text: arg}, command, i})
+	}
+	return uses
+}
+
 // outsideWrite is a successful request outside the transaction.
 type outsideWrite struct {
-	name writtenName
+	use
 	// position is the number of the attempt's commands before it.
 	position int
 	// commit is the timestamp of a nested transaction, which may only have read the key, or 0.
@@ -76,11 +100,11 @@ func (g *guard) recordCommand(args []string) {
 }
 
 // recordWrite notes a write outside the transaction and those around it.
-func (g *guard) recordWrite(name writtenName, commit int64) {
+func (g *guard) recordWrite(u use, commit int64) {
 	for ; g != nil; g = g.outer {
 		g.mu.Lock()
 		if g.running {
-			g.writes = append(g.writes, outsideWrite{name, len(g.commands), commit})
+			g.writes = append(g.writes, outsideWrite{u, len(g.commands), commit})
 		}
 		g.mu.Unlock()
 	}
@@ -90,7 +114,7 @@ func (g *guard) recordWrite(name writtenName, commit int64) {
 // not use the fields that it needs, because the function is not running.
 func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
 	for _, w := range g.writes {
-		if g.causes[w.name] || !w.name.isNamedBy(err) {
+		if g.causes[w.use] || !w.name.isNamedBy(err) {
 			continue
 		}
 		commands := g.commands
@@ -99,7 +123,7 @@ func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
 		}
 		if slices.ContainsFunc(commands, func(args []string) bool { return slices.Contains(args[1:], w.name.text) }) {
 			certain := w.commit == 0 || w.name.sequence
-			g.causes[w.name] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
+			g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
 		}
 	}
 }
@@ -111,18 +135,29 @@ func (g *guard) version(ctx context.Context, key writtenName, at int64) *Reply {
 }
 
 // repeats reports whether a write would repeat a cause in the transaction or in one around it. A write that creates its
-// key or fails its conditions does not.
-func (g *guard) repeats(ctx context.Context, name writtenName, options []string) bool {
+// key does not.
+func (g *guard) repeats(ctx context.Context, u use) bool {
 	if g == nil {
 		return false
 	}
 	g.mu.Lock()
-	isCause, start := g.running && g.causes[name], g.start
+	isCause := g.running && (g.causes[u] || g.causes[use{name: u.name}])
+	start := g.start
 	g.mu.Unlock()
 	if !isCause {
-		return g.outer.repeats(ctx, name, options)
+		return g.outer.repeats(ctx, u)
 	}
-	return name.sequence || overwrites(g.version(ctx, name, start), options)
+	return u.name.sequence || len(g.version(ctx, u.name, start).Parts) > 0
+}
+
+// wouldChange reports whether a command changes a key, by running it in a transaction that rolls back.
+func (g *guard) wouldChange(ctx context.Context, args []string, key string) (changes bool) {
+	_ = g.pool.Txn(ctx, func(tx *Tx) error {
+		_, err := tx.Do(ctx, args...)
+		changes = err == nil && tx.hasWritten(ctx, key)
+		return errTxDone
+	})
+	return changes
 }
 
 // send calls do for a command that belongs to no transaction, or returns its refusal. g may be nil.
@@ -130,30 +165,32 @@ func (g *guard) send(ctx context.Context, args []string, do func() (Reply, error
 	if g == nil {
 		return do()
 	}
-	name, options, ok := certainWrite(args)
-	if ok && g.repeats(ctx, name, options) {
-		return Reply{}, name.refusal()
+	uses := usesOf(args)
+	for _, u := range uses {
+		if g.repeats(ctx, u) && (u.name.sequence || g.wouldChange(ctx, args, u.name.text)) {
+			return Reply{}, u.name.refusal()
+		}
 	}
 	r, err := do()
-	if ok && err == nil && !r.Nil() {
-		g.recordWrite(name, 0)
+	// Nil usually means a failed condition, but a script can return it after a write.
+	mayHaveWritten := !r.Nil() || strings.HasPrefix(strings.ToUpper(args[0]), "EVAL")
+	if err == nil && mayHaveWritten {
+		for _, u := range uses {
+			g.recordWrite(u, 0)
+		}
 	}
 	return r, err
 }
 
-// nestedCandidates returns the names that the attempt may have written, if it is nested. Any argument may be a key.
+// nestedCandidates returns the names that the attempt may have written, if it is nested.
 func (g *guard) nestedCandidates() map[writtenName]bool {
 	if g.outer == nil {
 		return nil
 	}
 	names := map[writtenName]bool{}
 	for _, args := range g.commands {
-		if name, _, ok := certainWrite(args); ok && name.sequence {
-			names[name] = true
-			continue
-		}
-		for _, arg := range args[1:] {
-			names[writtenName{text: arg}] = true
+		for _, u := range usesOf(args) {
+			names[u.name] = true
 		}
 	}
 	return names
@@ -162,7 +199,7 @@ func (g *guard) nestedCandidates() map[writtenName]bool {
 // checkCommit returns a refusal if the commit would repeat a write that has made a surrounding transaction conflict.
 func (g *guard) checkCommit(ctx context.Context, tx *Tx) error {
 	for name := range g.nestedCandidates() {
-		if g.outer.repeats(ctx, name, nil) && (name.sequence || tx.hasWritten(ctx, name.text)) {
+		if g.outer.repeats(ctx, use{name: name}) && (name.sequence || tx.hasWritten(ctx, name.text)) {
 			return name.refusal()
 		}
 	}
@@ -172,7 +209,7 @@ func (g *guard) checkCommit(ctx context.Context, tx *Tx) error {
 // recordCommit tells the surrounding transactions of the commit.
 func (g *guard) recordCommit(timestamp int64) {
 	for name := range g.nestedCandidates() {
-		g.outer.recordWrite(name, timestamp)
+		g.outer.recordWrite(use{name: name}, timestamp)
 	}
 }
 
@@ -192,41 +229,4 @@ func (n writtenName) isNamedBy(err error) bool {
 func (n writtenName) refusal() error {
 	return fmt.Errorf("an earlier attempt wrote %s %q outside its transaction and then conflicted; that write remains, "+
 		"and this repetition was refused; use its tx instead, or write after it has ended", n.kind(), n.text)
-}
-
-// certainWrite returns the name that a command has changed unless its reply is nil or an error, and the options that may
-// be conditions. ok is false if the reply would not prove a change.
-func certainWrite(args []string) (name writtenName, options []string, ok bool) {
-	if len(args) < 2 {
-		return name, nil, false
-	}
-	name.text = args[1]
-	switch strings.ToUpper(args[0]) {
-	case "SET", "KSET":
-		options = args[min(3, len(args)):]
-		return name, options, !hasOption(options, "GET") && !hasOption(options, "NX") && !hasOption(options, "IFNE")
-	case "SEQNEXT":
-		name.sequence = true
-		return name, nil, !hasOption(args[2:], "IDEM")
-	case "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY", "HSET", "HINCRBY", "HINCRBYFLOAT", "LPUSH", "RPUSH", "XADD":
-		return name, nil, true
-	}
-	return name, nil, false
-}
-
-func hasOption(options []string, option string) bool {
-	return slices.ContainsFunc(options, func(given string) bool { return strings.EqualFold(given, option) })
-}
-
-// overwrites reports whether a version of a key exists and meets the conditions among the options of a write.
-func overwrites(version *Reply, options []string) bool {
-	actual := map[string]string{
-		"IFREV": decimal(version.number("revision")), "IFTS": decimal(version.number("timestamp")), "IFEQ": version.text("value"),
-	}
-	for i := 1; i < len(options); i++ {
-		if value, isCondition := actual[strings.ToUpper(options[i-1])]; isCondition && value != options[i] {
-			return false
-		}
-	}
-	return len(version.Parts) > 0
 }

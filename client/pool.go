@@ -58,7 +58,10 @@ func NewPool(o Options) *Pool {
 		p.gates = append(p.gates, newDialGate())
 	}
 	p.keyspace.send = func(ctx context.Context, repeatable bool, args ...string) (Reply, error) {
-		return guardOf(ctx, p).send(ctx, args, func() (Reply, error) { return p.call(ctx, repeatable, args...) })
+		if repeatable {
+			return p.call(ctx, true, args...)
+		}
+		return guardOf(ctx, p).send(ctx, args, func() (Reply, error) { return p.call(ctx, false, args...) })
 	}
 	p.open, p.close = context.WithCancelCause(context.Background())
 	if len(o.Addrs) == 0 {

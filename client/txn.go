@@ -78,7 +78,7 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
-	g := &guard{pool: p, outer: guardOf(ctx, p), causes: map[writtenName]bool{}}
+	g := &guard{pool: p, outer: guardOf(ctx, p), causes: map[use]bool{}}
 	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
 		again, err := p.attempt(ctx, o, g, fn)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {
@@ -149,9 +149,13 @@ func (tx *Tx) run(ctx context.Context, fn func(tx *Tx) error) (committing bool, 
 	return committing, err
 }
 
-// hasWritten reports whether the attempt has changed a key that still exists. Such a key has the attempt's timestamp.
+// hasWritten reports whether the attempt has changed or deleted a key. A changed key has the attempt's timestamp.
 func (tx *Tx) hasWritten(ctx context.Context, key string) bool {
 	r, err := tx.Do(ctx, "KGET", key, "META")
+	if err == nil && r.Nil() {
+		r, err = tx.Do(ctx, "KGET", key, "META", "ASOF", decimal(tx.start))
+		return err == nil && !r.Nil()
+	}
 	return err == nil && r.number("timestamp") == tx.start
 }
 

@@ -97,11 +97,20 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	for name, via := range map[string]func(string) helper{"direct": direct, "nested": nested} {
 		check(name, true, false, "INCR @", via("decrby @ 5"), via("decrby @ 5"))
 		expect(t, c, `$"5"`, "GET", stock)
+		for _, line := range []string{"APPEND @ 1", "MSET other 1 @ 1", "SETEX @ 600 1", "EVAL redis.call('DECR',KEYS[1]) 1 @"} {
+			check(name+" "+line, true, false, "INCR @", via(line), via(line))
+		}
+		do(t, c, "RPUSH", name, "a", "b", "c")
+		check(name+" pop", true, false, "RPUSH "+name+" d", via("LPOP "+name), via("LPOP "+name))
+		expect(t, c, "3", "LLEN", name)
+		replace := func(ctx context.Context) error { return errors.Join(via("DEL @")(ctx), via("SET @ 1")(ctx)) }
+		check(name+" replace", true, false, "INCR @", replace, replace)
+		expect(t, c, `$"2"`, "GET", stock)
 		check(name+" sequence", true, false, "SEQNEXT @", via("SEQNEXT @"), via("SEQNEXT @"))
 		check(name+" IDEM", false, false, "SEQNEXT @", via("SEQNEXT @"), via("SEQNEXT @ IDEM a"))
 		check(name+" missing", false, false, "DEL @", via("SET @ 1"), via("SET @ 1"))
 		for _, line := range []string{
-			"GET @", "SET other @", "SET @2 1", "SET @ 1 NX", "KSET @ 1 IFEQ none", "KSET @ 1 IFREV 0", "KSET @ 1 IFTS 1", "SEQNEXT @", "DEL @",
+			"GET @", "SET other @", "SET @2 1", "SET @ 1 NX", "KSET @ 1 IFEQ none", "KSET @ 1 IFREV 0", "KSET @ 1 IFTS 1", "SEQNEXT @",
 		} {
 			check(name+" twice "+line, false, false, "INCR @", via(line), via(line))
 			check(name+" first "+line, false, false, "INCR @", via(line), via("DECR @"))

@@ -163,7 +163,8 @@ export class Guard {
   }
 
   /**
-   * Calls send for a KSET or SEQNEXT that belongs to no transaction, or throws its refusal.
+   * Calls send for a KSET, KDEL or SEQNEXT that belongs to no transaction, or throws its refusal. A deletion is never a
+   * cause, but must not precede a write that will be refused.
    * @param {Pool} pool
    * @param {Value[]} command IFREV must be its first option
    * @param {() => Promise<any>} send
@@ -173,11 +174,12 @@ export class Guard {
     if (!mayBeMarked()) return send();
     const guards = Guard.#active(await callerMarks(), pool);
     const [name] = candidates(command.slice(0, 2));
+    const [option, value] = command.slice(command[0] === "KSET" ? 3 : 2);
     for (const guard of guards) {
-      if (await guard.#repeats(name, command[3] === "IFREV" ? command[4] : undefined)) throw refusal(name);
+      if (await guard.#repeats(name, option === "IFREV" ? value : undefined)) throw refusal(name);
     }
     const reply = await send();
-    if (reply !== null) {
+    if (reply !== null && command[0] !== "KDEL") {
       for (const guard of guards) guard.#writes.push({ names: [name], position: guard.commands.length });
     }
     return reply;

@@ -131,7 +131,7 @@ export class Keys extends Keyspace {
   constructor(pool) {
     super((effect, args, signal) => {
       const send = () => new Request(pool, { signal }).run(effect, args);
-      return args[0] === "KSET" ? Guard.send(pool, args, send) : send();
+      return args[0] === "KSET" || args[0] === "KDEL" ? Guard.send(pool, args, send) : send();
     });
     this.#pool = pool;
   }

@@ -268,10 +268,12 @@ export class Attempt {
   /**
    * @param {Buffer} key
    * @param {bigint} start
-   * @returns {Promise<boolean>} whether the attempt has changed a key that still exists; such a key has the attempt's timestamp
+   * @returns {Promise<boolean>} whether the attempt has changed or deleted a key; a changed key has the attempt's timestamp
    */
   async #hasWritten(key, start) {
-    return fields((await this.send(["KGET", key, "META"])) ?? []).timestamp === start;
+    const reply = await this.send(["KGET", key, "META"]);
+    if (reply === null) return (await this.send(["KGET", key, "META", "ASOF", start])) !== null;
+    return fields(reply).timestamp === start;
   }
 
   /**

@@ -342,12 +342,21 @@ test("a function writes once outside its transaction", async () => {
   }
 });
 
+test("a deletion does not precede a refused write", async () => {
+  const { stock, take, contend } = shop();
+  for (const remove of [() => client.delete(stock), nested("DEL", stock)]) {
+    await contend([remove, remove, take]);
+    await assert.rejects(contend([take, remove]), /that write remains/);
+    assert.notEqual(await client.get(stock), null);
+  }
+});
+
 test("other requests are no cause of a conflict and no repetition", async () => {
   const { other, stock, take, contend } = shop();
   for (const helper of [
     () => client.set(other, stock),
     () => client.set(`${stock}2`, 1),
-    () => client.delete(stock),
+    () => client.delete(stock, { ifRevision: 1n << 40n }),
     () => assert.rejects(client.set(stock, 0, { ifRevision: 0n }), ConditionError),
     () => new Promise((done, fail) => setTimeout(() => take().then(() => done(), fail))), // A timer inherits the context.
     () => client.sequence(stock).next(),

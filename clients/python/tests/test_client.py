@@ -422,12 +422,18 @@ class OutsideWrites(unittest.TestCase):
         for helper in self.client.sequence(self.stock).next, self.nested("SEQNEXT", self.stock):
             self.assertRaisesRegex(RuntimeError, "wrote sequence", self.contend, helper, helper, shared="SEQNEXT")
 
+    def test_deletion_does_not_precede_a_refused_write(self) -> None:
+        for delete in lambda: self.client.delete(self.stock), self.nested("DEL", self.stock):
+            self.contend(delete, delete, self.take)
+            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, self.take, delete)
+            self.assertEqual(self.client.get(self.stock).text, "9")
+
     def test_other_requests_are_no_cause_and_no_repetition(self) -> None:
         client, stock = self.client, self.stock
         for helper in (
             lambda: client.set(self.other, stock),
             lambda: client.set(stock + "2", 1),
-            lambda: client.delete(stock),
+            lambda: client.delete(stock, if_revision=1 << 40),
             lambda: self.assertRaises(kahuna.ConditionError, client.set, stock, 0, if_revision=0),
             lambda: asyncio.run(asyncio.to_thread(self.take)),  # which inherits the context
             client.sequence(stock).next,

@@ -168,14 +168,18 @@ def _enclosing(pool: Pool) -> list[Guard]:
 
 
 async def send_guarded(pool: Pool, effect: Effect, *args: Arg) -> Any:
-    """Send a KSET or SEQNEXT that belongs to no transaction, or raise its refusal. IFREV must be the first option."""
+    """Send a KSET, KDEL or SEQNEXT that belongs to no transaction, or raise its refusal.
+
+    IFREV must be the first option. A deletion is never a cause, but must not precede a write that will be refused.
+    """
     guards = _enclosing(pool)
-    name = _Name("key" if args[0] == "KSET" else "sequence", encode(args[1]))
+    name = _Name("sequence" if args[0] == "SEQNEXT" else "key", encode(args[1]))
+    options = args[3:] if args[0] == "KSET" else args[2:]
     for guard in guards:
-        if await guard._repeats(name, args[4] if args[3:4] == ("IFREV",) else None):
+        if await guard._repeats(name, options[1] if options[:1] == ("IFREV",) else None):
             raise name.refusal()
     reply = await Request(pool).run(effect, *args)
-    if reply is not None:
+    if reply is not None and args[0] != "KDEL":
         for guard in guards:
             guard._writes.append(_Write({name}, len(guard.commands)))
     return reply

@@ -130,7 +130,7 @@ class Keyspace:
 
 
 async def _send_alone(pool: Pool, effect: Effect, *args: Arg) -> Any:
-    if args[0] == "KSET":
+    if args[0] in ("KSET", "KDEL"):
         return await send_guarded(pool, effect, *args)
     return await Request(pool).run(effect, *args)
 

@@ -120,8 +120,11 @@ class Transaction:
             raise _aborted(error) from error.__cause__
 
     async def _has_written(self, key: bytes) -> bool:
-        """Report whether the attempt has changed a key that still exists. Such a key has the attempt's timestamp."""
-        return fields(await self._send("KGET", key, "META") or []).get(b"timestamp") == self.start
+        """Report whether the attempt has changed or deleted a key. A changed key has the attempt's timestamp."""
+        reply = await self._send("KGET", key, "META")
+        if reply is None:
+            return await self._send("KGET", key, "META", "ASOF", self.start) is not None
+        return fields(reply).get(b"timestamp") == self.start
 
     def _enqueue(self, work: Callable[[], Awaitable[T]]) -> Coroutine[Any, Any, T]:
         with self._mutex:
