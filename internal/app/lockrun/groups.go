@@ -49,16 +49,6 @@ func (p *process) commandTree() []descendant {
 	return p.recipients(nil)
 }
 
-// observeLate records the sessions of steps after a signal that has reached the job directly. The leader of such a
-// session may have ended already. Unlike a daemon that has forked twice, its step still has the job's standard error.
-func (p *process) observeLate() {
-	for _, r := range p.recipients(nil) {
-		if p.inOtherSession(r) && r.writesErrorsTo(p.stderr) && !r.startedAfter(p.cancellation.latest) {
-			p.cancellation.addLeader(r.session)
-		}
-	}
-}
-
 // forward sends s to the command's group, and resumes its stopped members. If delivered is set, the shared group has already received s.
 //
 // Other groups get no signal, because programs create them to keep signals away from a task or a cleanup.

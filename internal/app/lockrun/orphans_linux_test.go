@@ -185,6 +185,41 @@ func TestSessionWithoutLeader(t *testing.T) {
 	}
 }
 
+// Samples from before Ctrl-C tell a step from a daemon, wherever its standard error goes.
+func TestSampledSessionWithoutLeader(t *testing.T) {
+	for name, x := range map[string]struct {
+		redirection        string
+		attached, detached int
+		spared             bool
+	}{
+		"step with a log file":       {"2>/dev/null", 2, 1, false},
+		"daemon with standard error": {"", 2, 2, true},
+		"daemon that was starting":   {"2>/dev/null", 1, 0, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, out := shell(t, false, preamble+`setsid sh -c 'sh -c "$idle"; :' `+x.redirection+` & wait`)
+			r := nextProcess(t, out)
+			if _, ok := descendantsOf(r.session); !ok {
+				t.Skip("the kernel does not list children")
+			}
+			for range x.attached {
+				p.sampleSessions()
+			}
+			syscall.Kill(r.session, syscall.SIGKILL)
+			<-p.exited
+			awaitEnd(t, r.session)
+			for range x.detached {
+				p.sampleSessions()
+			}
+			p.cancel(event{Signal: syscall.SIGINT, Delivered: true, Noticed: currentMoment()})
+			p.spareDaemons()
+			if isLeftover(p, r) == x.spared {
+				t.Errorf("spared %t, want %t", !x.spared, x.spared)
+			}
+		})
+	}
+}
+
 // The step ignores SIGHUP, and has no handler during its cleanup. Its child is newer than the signal.
 func TestCleanupIsNotSpared(t *testing.T) {
 	p, out := shell(t, true, preamble+`trap : TERM; trap 'exit 0' USR1

@@ -41,6 +41,8 @@ type process struct {
 	signalsAtExit signalSet
 
 	cancellation cancellation
+	// sessions has the results of sampleSessions.
+	sessions map[int]sessionSamples
 	// terminated has the times at which groups, other than the command's, have got SIGTERM.
 	terminated map[int]time.Time
 	// interrupted has the terminated groups that have also got SIGINT.

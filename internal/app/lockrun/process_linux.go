@@ -141,10 +141,18 @@ func children() map[int][]descendant {
 // number of unrelated processes. ok is false if the kernel does not list the children of the process.
 func subtree(pid int) (members []descendant, ok bool) {
 	root, found := lookUp(pid)
-	if !found || !hasTable() || isHelper(root) {
+	if !found || isHelper(root) {
 		return nil, false
 	}
-	members = []descendant{root}
+	members, ok = descendantsOf(pid)
+	return append([]descendant{root}, members...), ok
+}
+
+// descendantsOf is subtree without the process itself.
+func descendantsOf(pid int) (members []descendant, ok bool) {
+	if !hasTable() {
+		return nil, false
+	}
 	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
 	threads, _ := os.ReadDir(tasks) // empty if the process has ended
 	for _, thread := range threads {

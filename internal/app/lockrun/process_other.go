@@ -30,4 +30,5 @@ func setName(string)                {}
 
 func (tree) members(map[int]bool, func(descendant) bool) []descendant { return nil }
 
-func subtree(int) ([]descendant, bool) { return nil, false }
+func subtree(int) ([]descendant, bool)       { return nil, false }
+func descendantsOf(int) ([]descendant, bool) { return nil, false }

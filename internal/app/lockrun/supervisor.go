@@ -20,6 +20,7 @@ const (
 type job interface {
 	signal(syscall.Signal)
 	cancel(event)
+	sampleSessions()
 	observeLate()
 	forward(s syscall.Signal, delivered bool)
 	terminateAll(forwarded bool)
@@ -90,8 +91,15 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	defer w.termAt.Stop()
 	defer w.killAt.Stop()
 	exit := w.p.exit()
+	var sample <-chan time.Time
+	if w.spec.Terminal {
+		sample = time.After(sampleInterval)
+	}
 	for {
 		select {
+		case <-sample:
+			w.p.sampleSessions()
+			sample = time.After(sampleInterval)
 		case <-w.p.end():
 			return true
 		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.

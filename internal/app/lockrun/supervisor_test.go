@@ -39,6 +39,7 @@ func (r *recorder) leftovers() []descendant          { r.note("notice"); return 
 func (r *recorder) terminateOrphans(time.Duration)   {}
 func (r *recorder) terminateOtherGroups()            { r.note("other-groups") }
 func (r *recorder) cancel(e event)                   { r.note(e.Signal.String()) }
+func (r *recorder) sampleSessions()                  {}
 func (r *recorder) observeLate()                     {}
 func (r *recorder) spareDaemons()                    { r.sparing = true }
 func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }

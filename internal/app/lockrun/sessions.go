@@ -1,0 +1,60 @@
+package lockrun
+
+import (
+	"os"
+	"time"
+)
+
+// Ctrl-C reaches the job before the guardian learns of it, so the leader of a step's session may have ended by then. The
+// step then looks like a daemon that has forked twice. On a terminal, the guardian therefore samples the sessions in advance.
+
+const (
+	sampleInterval = 250 * time.Millisecond
+	// samplesMin samples establish a state. One is too few: it can show a daemon that is starting, or follow the signal.
+	samplesMin = 2
+)
+
+// sessionSamples counts the samples in which the leader of a session has had a parent in the job, and the others.
+type sessionSamples struct{ attached, detached int }
+
+// sampleSessions adds a sample of each current session, and forgets the others.
+func (p *process) sampleSessions() {
+	members, _ := descendantsOf(os.Getpid())
+	attached := map[int]bool{}
+	for _, r := range members {
+		isAttachedLeader := r.pid == r.session && !r.isOrphan()
+		attached[r.session] = attached[r.session] || isAttachedLeader
+	}
+	sessions := map[int]sessionSamples{}
+	for session := range attached {
+		samples := p.sessions[session]
+		if attached[session] {
+			samples.attached++
+		} else {
+			samples.detached++
+		}
+		sessions[session] = samples
+	}
+	p.sessions = sessions
+}
+
+// observeLate records the sessions of steps after a signal that has reached the job directly.
+func (p *process) observeLate() {
+	for _, r := range p.recipients(nil) {
+		if p.inOtherSession(r) && p.wasAttached(r) {
+			p.cancellation.addLeader(r.session)
+		}
+	}
+}
+
+// wasAttached reports whether the leader of r's session had a parent in the job until the signal. Without enough samples,
+// it assumes that if r still has the job's standard error, which daemons usually close.
+func (p *process) wasAttached(r descendant) bool {
+	switch samples := p.sessions[r.session]; {
+	case samples.detached >= samplesMin:
+		return false
+	case samples.attached >= samplesMin:
+		return true
+	}
+	return r.writesErrorsTo(p.stderr) && !r.startedAfter(p.cancellation.latest)
+}
