@@ -16,4 +16,7 @@ exec kahuna lock "cron:$name" -E 0 -- sh -c '
 	1) ;; # not done yet
 	*) exit 69 ;;
 	esac
-	"$@" && kahuna kv set "$done" "$KAHUNA_LOCK_OWNER" --ttl 48h >/dev/null' sh "cron/$name/$period" "$@"
+	"$@" || exit
+	# A node can fail during this write, and repeating it is harmless.
+	record() { kahuna kv set "$done" "$KAHUNA_LOCK_OWNER" --ttl 48h >/dev/null; }
+	record || record || record' sh "cron/$name/$period" "$@"

@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"kahuna/client"
@@ -17,6 +20,7 @@ type serverState int
 
 const (
 	stateUnknown     serverState = iota // has not replied
+	stateRefused                        // has refused the login, but is not the only server that was asked
 	stateLeaderless                     // knows no leader of some partition, as when it is cut off
 	stateUndisclosed                    // has refused the command, or is older than 1.8.0
 	stateServing                        // knows a leader of every partition
@@ -28,8 +32,36 @@ func (s serverState) mayServe() bool { return s >= stateUndisclosed }
 type candidate struct {
 	client *client.Client
 	state  serverState
-	// refusal is the reply to a failed login, which every server would give.
+	// refusal is the reply to a failed login.
 	refusal error
+}
+
+// withNodeAddresses puts the IP addresses of the only host name before that name, if it stands for several nodes. The
+// subcommand can then choose among them. The name stays, because the addresses can change.
+func withNodeAddresses(ctx context.Context, o client.Options, lookup func(context.Context, string) ([]string, error)) client.Options {
+	if len(o.Addrs) != 1 {
+		return o
+	}
+	ctx, cancel := context.WithTimeout(ctx, headStartMax)
+	defer cancel()
+	host, port, _ := net.SplitHostPort(o.Addrs[0])
+	ips, _ := lookup(ctx, host) // The client reports a failure.
+	var nodes []string
+	for _, ip := range ips {
+		if strings.Contains(ip, ":") == strings.Contains(ips[0], ":") { // One node can have an address of each IP version.
+			nodes = append(nodes, net.JoinHostPort(ip, port))
+		}
+	}
+	nodes = slices.Compact(nodes)
+	if len(nodes) < 2 {
+		return o
+	}
+	o.Addrs = append(nodes, o.Addrs[0])
+	if o.TLS != nil {
+		o.TLS = o.TLS.Clone()
+		o.TLS.ServerName = cmp.Or(o.TLS.ServerName, host)
+	}
+	return o
 }
 
 // chooseServer connects the session to a server that can serve data, if there are several addresses. A write needs
@@ -71,6 +103,9 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 		select {
 		case next := <-candidates:
 			pending--
+			if next.refusal != nil && asked > 1 { // During a rotation, a late server may still accept the password.
+				next.state = stateRefused
+			}
 			if next.state > best.state {
 				best, next = next, best
 				othersAreLate = time.After(headStart)

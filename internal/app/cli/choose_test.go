@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"strings"
@@ -20,6 +21,7 @@ import (
 // stubNode imitates a node. It takes any command that it does not know for a write.
 type stubNode struct {
 	frozen    bool
+	rotated   bool          // it refuses the password
 	info      string        // the reply to HELLO with REPLYTIME
 	reply     string        // the reply to a write; if it is empty, the node closes the connection
 	roundTrip time.Duration // delays every reply
@@ -45,7 +47,11 @@ func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
 		}
 		reply, delay := "+OK", n.roundTrip
 		switch request.Parts[0].Text {
-		case "AUTH", "CLIENT", "SELECT":
+		case "AUTH":
+			if n.rotated {
+				reply = "-WRONGPASS no"
+			}
+		case "CLIENT", "SELECT":
 		case "HELLO":
 			greeted = true
 			if len(request.Parts) == 3 {
@@ -123,6 +129,7 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		"all cut off":                {nodes: []stubNode{cutOff, cutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
 		"slow disks":                 {nodes: []stubNode{slowDisk, slowDisk}, writtenTo: "a", within: 10 * s},
 		"distant client":             {nodes: []stubNode{distant, distant}, writtenTo: "a", within: 6 * s},
+		"distant client, rotation":   {nodes: []stubNode{{info: infoOK, reply: ":1", roundTrip: 700 * time.Millisecond}, {rotated: true}}, writtenTo: "a", within: 3 * s},
 		"one address":                {nodes: []stubNode{cutOff}, code: exit.Unavailable, writtenTo: "a", within: requestTimeout},
 		"timeout covers the choice":  {nodes: []stubNode{frozen, hangs}, code: exit.Uncertain, writtenTo: "b", within: 10 * s},
 		"lost reply":                 {nodes: []stubNode{crashes, healthy}, code: exit.Uncertain, writtenTo: "a"},
@@ -229,6 +236,21 @@ func TestWorksOnData(t *testing.T) {
 			if worksOnData(strings.Split(line, " ")) != want {
 				t.Errorf("%q: got %t", line, !want)
 			}
+		}
+	}
+}
+
+func TestNameOfSeveralNodes(t *testing.T) {
+	for ips, want := range map[string]string{
+		"": "db:1", "127.0.0.1": "db:1", "::1 127.0.0.1": "db:1", "127.0.0.1 ::1 127.0.0.2": "127.0.0.1:1 127.0.0.2:1 db:1",
+	} {
+		lookup := func(context.Context, string) ([]string, error) { return strings.Fields(ips), nil }
+		o := withNodeAddresses(t.Context(), client.Options{Addrs: []string{"db:1"}, TLS: new(tls.Config)}, lookup)
+		if got := strings.Join(o.Addrs, " "); got != want {
+			t.Errorf("%q: the addresses are %q, want %q", ips, got, want)
+		}
+		if len(o.Addrs) > 1 && o.TLS.ServerName != "db" {
+			t.Errorf("%q: TLS verifies the name %q", ips, o.TLS.ServerName)
 		}
 	}
 }

@@ -155,7 +155,7 @@ func importKeys(c *invocation) error {
 	ctx, release := signal.NotifyContext(c.ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer release()
 	c.ctx = ctx
-	target := newSession(c, o.Target)
+	target := newDataSession(c, o.Target)
 	err = target.chooseServer()
 	target.close()
 	if err != nil {

@@ -127,9 +127,13 @@ func send(c *invocation) error {
 		ctx, cancel = context.WithTimeout(ctx, c.Duration("timeout"))
 		defer cancel()
 	}
-	s := newSession(c, o)
+	open, anyNode := newSession, worksOnData(c.args)
+	if anyNode {
+		open = newDataSession
+	}
+	s := open(c, o)
 	defer s.close()
-	if worksOnData(c.args) {
+	if anyNode {
 		if err := s.chooseServer(); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"time"
 
@@ -26,6 +27,11 @@ func newSession(c *invocation, o client.Options) *session {
 	return &session{invocation: c, client: client.New(o), options: o, timeout: c.Duration("timeout")}
 }
 
+// newDataSession is newSession for a subcommand that any node may serve.
+func newDataSession(c *invocation, o client.Options) *session {
+	return newSession(c, withNodeAddresses(c.ctx, o, net.DefaultResolver.LookupHost))
+}
+
 // close closes the current client, which chooseServer may have replaced.
 func (c *session) close() { c.client.Close() }
 
@@ -36,7 +42,11 @@ func connected(fn func(*session) error) action {
 		if err != nil {
 			return err
 		}
-		s := newSession(c, o)
+		open := newDataSession
+		if c.Command.Name == "ping" {
+			open = newSession
+		}
+		s := open(c, o)
 		defer s.close()
 		return fn(s)
 	}
