@@ -1,6 +1,10 @@
 package commands
 
-import "kahuna/commands/command"
+import (
+	"time"
+
+	"kahuna/commands/command"
+)
 
 // The commands that a client has pipelined behind BEGIN must not run without their transaction, where LOCKASSERT would
 // not fence them. If BEGIN fails, the session refuses them up to the end of the transaction or of the pipeline.
@@ -9,13 +13,20 @@ import "kahuna/commands/command"
 const errAfterFailedBegin = "ERR the BEGIN earlier in the pipeline has failed, so this command did not run; " +
 	"nothing was changed, run the transaction again from BEGIN"
 
+// A client can pause within its pipeline, so the session delays the last reply while it waits for more. It waits longer
+// once a command has followed BEGIN.
+const (
+	waitAfterBegin = 10 * time.Millisecond
+	waitInPipeline = 250 * time.Millisecond
+)
+
 func isBegin(row *command.Row) bool { return row.Name == "begin" && row.Parent == "" }
 
 // noteBegin runs after the dispatch of BEGIN. A BEGIN that fails inside a transaction leaves the commands to that one.
 func (t *sessionTxn) noteBegin() {
 	paused := t.s.block.suspended != nil
 	if !paused && t.interactive == nil && t.multi == nil {
-		t.beginFailed = true
+		t.beginFailed, t.inputWait = true, waitAfterBegin
 	}
 }
 
@@ -29,6 +40,7 @@ func (t *sessionTxn) refuseAfterFailedBegin(x *execution, row *command.Row) bool
 		t.beginFailed = false
 		return false
 	}
+	t.inputWait = waitInPipeline
 	t.s.refuse(x, row, errAfterFailedBegin)
 	return true
 }
@@ -43,6 +55,6 @@ func (t *sessionTxn) expireFailedBegin(x *execution) {
 	if repliesSent || t.s.Conn.MoreInput == nil {
 		t.beginFailed = t.s.truncated()
 	} else {
-		t.beginFailed = t.s.Conn.MoreInput()
+		t.beginFailed = t.s.Conn.MoreInput(t.inputWait)
 	}
 }

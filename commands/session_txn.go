@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/memory"
@@ -31,7 +32,9 @@ type sessionTxn struct {
 	refused string
 	// beginFailed is set while the commands of a failed BEGIN are refused; see session_failedbegin.go.
 	beginFailed bool
-	exact       exactScripts
+	// inputWait is how long the session then waits for the rest of the pipeline.
+	inputWait time.Duration
+	exact     exactScripts
 }
 
 // multiQueue holds the commands queued since MULTI.

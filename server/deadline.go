@@ -12,7 +12,7 @@ const (
 	commandsIdleMax  = 64          // the command slots that an idle connection keeps
 	lingerTime       = time.Second // the time for a client to read the final error
 	lingerBytes      = 1 << 20
-	// lastReadTime is how long a connection reads the commands that wait in its socket, before it closes and in moreInput.
+	// lastReadTime is how long a closing connection reads the commands that wait in its socket.
 	lastReadTime = 10 * time.Millisecond
 )
 

@@ -103,9 +103,9 @@ type ConnInfo struct {
 	// Truncated reports whether the server has ended the current batch in the middle of what the client sent at once. It
 	// does not block. Only Serve and Resume may call it.
 	Truncated func() bool
-	// MoreInput reports whether the client has sent anything after the current batch. It waits for a few milliseconds
-	// before it returns false. Only Serve and Resume may call it.
-	MoreInput func() bool
+	// MoreInput reports whether the client has sent anything after the current batch. It returns false only after
+	// the given time. Only Serve and Resume may call it.
+	MoreInput func(wait time.Duration) bool
 	// DetectLoss makes the connection survive a network outage of the given length, and end if the client's machine
 	// stays silent. It never extends an earlier length. Only Serve and Resume may call it.
 	DetectLoss func(outage time.Duration)

@@ -12,14 +12,14 @@ func (c *conn) truncated() bool {
 }
 
 // moreInput implements ConnInfo.MoreInput. It reads, because TLS can hold input that the socket no longer shows.
-func (c *conn) moreInput() bool {
+func (c *conn) moreInput(wait time.Duration) bool {
 	if c.scanner.midCommand() {
 		return true
 	}
 	if c.readErr != nil {
 		return false
 	}
-	c.nc.SetReadDeadline(time.Now().Add(lastReadTime))
+	c.nc.SetReadDeadline(time.Now().Add(wait))
 	defer c.disarm()
 	arrived, _ := c.readOnce()
 	return arrived || c.socketHasInput() // The deadline can expire before the read begins.

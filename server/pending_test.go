@@ -36,7 +36,7 @@ func TestSessionLearnsOfPendingInput(t *testing.T) {
 			h := &funcHandler{serve: func(s *funcSession, _ context.Context, _ []Command, w *resp.Writer) bool {
 				serving <- struct{}{}
 				<-sent
-				w.SimpleString(fmt.Sprint(s.info.Truncated(), s.info.MoreInput()))
+				w.SimpleString(fmt.Sprint(s.info.Truncated(), s.info.MoreInput(lastReadTime)))
 				return true
 			}}
 			ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -120,8 +120,8 @@ type Conn struct {
 	Reset func() bool
 	// Truncated, if not nil, reports whether the commands of Serve are only a part of what the client sent at once.
 	Truncated func() bool
-	// MoreInput, if not nil, reports whether the client has sent anything after the commands of Serve. It blocks briefly.
-	MoreInput func() bool
+	// MoreInput, if not nil, reports whether the client sends anything after the commands of Serve within the given time.
+	MoreInput func(wait time.Duration) bool
 	// DetectLoss, if not nil, makes the connection end if the client's machine is silent for longer than an outage explains.
 	DetectLoss func(outage time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.

@@ -72,3 +72,16 @@ func TestNestedOrPausedBeginStopsNothing(t *testing.T) {
 		c.want(3, "CLIENT PAUSE 100", "BEGIN", "INCR k", "COMMIT", "GET k")
 	})
 }
+
+func TestPipelineOfAFailedBeginMayPause(t *testing.T) {
+	simulate(t, configWith(t), 1, func(s *simulated) {
+		c := s.dial(0)
+		fmt.Fprint(c, "BEGIN NONSENSE\r\nINCR k\r\n")
+		time.Sleep(200 * time.Millisecond)
+		go fmt.Fprint(c, "INCR k\r\n")
+		c.wantNext("ERR syntax", afterFailedBegin)
+		time.Sleep(250 * time.Millisecond)
+		c.wantNext(afterFailedBegin)
+		c.want(1, "INCR k")
+	})
+}
