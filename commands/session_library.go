@@ -12,12 +12,27 @@ import (
 // getsGrace reports whether a name of CLIENT SETINFO belongs to a library that never repeats a write after a timeout.
 // The subcommands are not among them, because their --timeout can be shorter than a grace.
 func getsGrace(library string) bool {
-	base, _, _ := strings.Cut(library, "(") // A wrapper adds its own name in parentheses.
-	switch base {
+	switch baseLibrary(library) {
 	case "Lettuce", "ioredis", "node-redis", "kahuna-go":
 		return true
 	}
 	return library == "redis-py(kahuna)"
+}
+
+// resendsAtSwitch reports whether a library may repeat its running commands when the Sentinels announce a switch. ioredis
+// does that with its failoverDetector, and go-redis has no name before version 9.
+func resendsAtSwitch(library string) bool {
+	switch baseLibrary(library) {
+	case "go-redis", "node-redis", "ioredis", "":
+		return !isOwnClient(library)
+	}
+	return false
+}
+
+// baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
+func baseLibrary(library string) string {
+	base, _, _ := strings.Cut(library, "(")
+	return base
 }
 
 // isOwnClient reports whether a name of CLIENT SETINFO belongs to one of Kahuna's clients or subcommands.

@@ -21,8 +21,8 @@ import (
 const (
 	// switchPauseMax is the longest time for which a write is paused. Ruby's libraries time out after a second.
 	switchPauseMax = 600 * time.Millisecond
-	// slowWriteMax is how long the node waits for a running pipeline. It exceeds the default of transaction-writer-wait-ms.
-	slowWriteMax = 1200 * time.Millisecond
+	// slowWriteMax is how long the node waits for a running pipeline. It covers a few writes between distant sites.
+	slowWriteMax = 3 * time.Second
 	// switchReserve is the part of a handover's time that the waits for running writes leave for the switch.
 	switchReserve = 500 * time.Millisecond
 	// settleTime is the time for a step that the node cannot observe, such as a client reading its last reply.
@@ -34,7 +34,7 @@ const (
 // switchPause is separate from CLIENT PAUSE, so that neither ends the other.
 type switchPause struct {
 	pause
-	// switched is set if the last pause has ended with a switch.
+	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
 }
 
@@ -59,7 +59,7 @@ type runningPipelines map[*Session]uint64
 func (h *Handler) runningPipelines(except runningPipelines) runningPipelines {
 	all := runningPipelines{}
 	for _, s := range h.clients.all() {
-		if n := s.pipeline.running.Load(); n != 0 && n != except[s] && s.mayFollowSentinels() {
+		if n := s.pipeline.running.Load(); n != 0 && n != except[s] && s.mayResendAtSwitch() {
 			all[s] = n
 		}
 	}
@@ -78,9 +78,9 @@ func (all runningPipelines) await(ctx context.Context) {
 	}
 }
 
-// PauseForSwitch calls switchMaster while no write runs, and returns when the paused writes have ended. ctx must have a
-// deadline, and calls must not overlap.
-func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.Context)) {
+// PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
+// paused writes have ended. ctx must have a deadline, and calls must not overlap.
+func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration) {
 	deadline, _ := ctx.Deadline()
 	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
 	defer cancel()
@@ -102,7 +102,8 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 		h.log.Warn().Int("connections", len(unfinished)).Msg("switching the Sentinel master although writes are still running; their libraries may repeat them")
 	}
 	switchMaster(ctx)
-	p.switched.Store(ctx.Err() == nil)
+	p.switched.Store(clock.Pause(ctx, settleTime))
+	clock.Pause(ctx, switchTime-settleTime)
 	p.end()
 
 	clock.Pause(ctx, settleTime) // The paused writes begin.
@@ -110,10 +111,11 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 	clock.Pause(ctx, settleTime) // The commands behind them begin.
 }
 
-// mayFollowSentinels reports whether the client can be a library in Sentinel mode. Any goroutine may call it.
-func (s *Session) mayFollowSentinels() bool {
+// mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
+// Any goroutine may call it.
+func (s *Session) mayResendAtSwitch() bool {
 	local := s.admission.s == nil
-	return !local && !s.Conn.Cluster && !isOwnClient(s.info.library())
+	return !local && !s.Conn.Cluster && resendsAtSwitch(s.info.library())
 }
 
 // beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
@@ -124,6 +126,8 @@ func (s *Session) beginsWriting(x *execution, row *command.Row) bool {
 	case isBegin(row): // A library can repeat a transaction only if it is one pipeline.
 		return x.followed || s.truncated()
 	case s.txn.multi != nil && row.Name != "exec":
+		return false
+	case row.Name == "exec" && baseLibrary(s.info.library()) == "go-redis": // It would fail a paused EXEC, and repeats none.
 		return false
 	}
 	return s.mayWrite(row, x.args) && !isRenewal(row)
@@ -144,7 +148,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.mayFollowSentinels() {
+	if !p.on.Load() || !s.mayResendAtSwitch() {
 		return false
 	}
 	s.pipeline.end()
@@ -154,6 +158,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 			s.closing = true
 			return
 		}
+		s.Work.Writer.ExpectResend() // The pause has used a part of the library's timeout.
 		s.pipeline.begin()
 		s.dispatch(x)
 	})

@@ -76,6 +76,8 @@ func (n *fakeNode) AwaitSafeStop(ctx context.Context, report func(error)) error 
 	return ctx.Err()
 }
 
+func (n *fakeNode) IsMaster() bool { return false }
+
 func (n *fakeNode) HandOverMaster(context.Context) {}
 
 func (n *fakeNode) AbortCommands() {}

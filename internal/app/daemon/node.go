@@ -38,6 +38,8 @@ type runningNode interface {
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)
+	// IsMaster reports whether the Sentinel ports name this node.
+	IsMaster() bool
 	// HandOverMaster makes the Sentinel ports name another node, if they name this one.
 	HandOverMaster(ctx context.Context)
 	// AbortCommands ends the work that commands wait for even after their connections have ended.

@@ -358,6 +358,8 @@ func (k *kahunaNode) Clients() clients { return k.server }
 
 func (k *kahunaNode) DrainLeaders(ctx context.Context) { k.node.Controller().DrainLeaders(ctx) }
 
+func (k *kahunaNode) IsMaster() bool { return k.sentinel.IsMaster() }
+
 func (k *kahunaNode) HandOverMaster(ctx context.Context) { k.sentinel.HandOver(ctx) }
 
 func (k *kahunaNode) AbortCommands() { k.coord.AbortSharedCommits() }

@@ -199,12 +199,15 @@ const handOverTimeout = 2 * time.Second
 // drain transfers leaderships first, so that the remaining clients are routed to the new leaders.
 // It then hands over as the Sentinel master, and lets running commands finish within the shutdown timeout.
 func (r *running) drain(n runningNode) {
-	r.draining.Store(true)
+	// A master stays ready during its handover. That can take seconds, in which a load balancer would cut the running
+	// writes off from their replies.
+	r.draining.Store(!n.IsMaster())
 	ctx, cancel := context.WithTimeout(context.Background(), r.cfg.ShutdownTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, n.AbortCommands)()
 	drainLeaders(ctx, n)
 	n.HandOverMaster(ctx)
+	r.draining.Store(true)
 	if err := n.Clients().Shutdown(ctx); err != nil {
 		r.log.Warn().Err(err).Msg("shutdown timeout expired; running commands were aborted")
 	}

@@ -122,11 +122,13 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 		s.onSwitch(2)
 		lease := plain(s.dial(1).do("LEASE GRANT 60000"))
 		scripts := []string{
-			"INCR paused", "GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
-			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT SETINFO LIB-NAME kahuna-go;INCR own", "CLIENT UNPAUSE",
+			"INCR paused", "CLIENT SETINFO LIB-NAME go-redis(,go1.26);incr paused",
+			"GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
+			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT UNPAUSE",
+			"CLIENT SETINFO LIB-NAME ioredis(kahuna);INCR own", "CLIENT SETINFO LIB-NAME jedis;INCR other",
 		}
 		for i, took := range s.slowestDuringStop(scripts...) {
-			if paused := took > 100*time.Millisecond; paused != (i == 0) || took > 400*time.Millisecond {
+			if paused := took > 100*time.Millisecond; paused != (i < 2) || took > 400*time.Millisecond {
 				s.t.Errorf("%s took %v", scripts[i], took)
 			}
 		}
@@ -209,10 +211,10 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 	})
 }
 
-func TestPausedWriteSurvivesRoundTripsOf25ms(t *testing.T) {
-	withMaster(t, 12500*time.Microsecond, func(s *simulated) {
+func TestPausedWriteSurvivesRoundTripsOf50ms(t *testing.T) {
+	withMaster(t, 25*time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
-		if took := s.slowestDuringStop("INCR a", "INCR b")[0]; took < 250*time.Millisecond || took > 700*time.Millisecond {
+		if took := s.slowestDuringStop("INCR a", "INCR b")[0]; took < 250*time.Millisecond || took > 800*time.Millisecond {
 			s.t.Errorf("a write took %v", took)
 		}
 	})
@@ -234,5 +236,46 @@ func TestPausedWriteIsDroppedIfTheSwitchHangs(t *testing.T) {
 		s.Net.Heal()
 		stopping.Wait()
 		s.dial(1).want(0, "EXISTS k")
+	})
+}
+
+func TestSwitchDoesNotPauseTheTransactionsOfGoRedis(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		go s.servers[0].HandOverMaster(s.t.Context())
+		time.Sleep(30 * time.Millisecond)
+		began := time.Now()
+		s.keep(0, "CLIENT SETINFO LIB-NAME go-redis(,go1.26)", "multi", "incr k", "exec")
+		if took := time.Since(began); took > 100*time.Millisecond {
+			s.t.Errorf("the transaction took %v", took)
+		}
+	})
+}
+
+// The pause and the wait for a transaction together exceed the client's timeout.
+func TestResumedWriteEndsWithItsConnection(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		s.keep(1, "BEGIN PESSIMISTIC", "GET k")
+		go s.servers[0].HandOverMaster(s.t.Context())
+		time.Sleep(30 * time.Millisecond)
+		var gone atomic.Bool
+		time.AfterFunc(time.Second, func() { gone.Store(true) })
+		serveOnce(s, 0, &gone, "incr k")
+		s.dial(1).want(0, "EXISTS k")
+	})
+}
+
+func TestMasterStaysReadyDuringItsHandOver(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		r := &running{cfg: s.cfg}
+		go r.drain(s.servers[0].kahunaNode)
+		for _, want := range []bool{false, true} {
+			time.Sleep(300 * time.Millisecond)
+			if got := r.draining.Load(); got != want {
+				s.t.Errorf("draining is %v, want %v", got, want)
+			}
+		}
 	})
 }

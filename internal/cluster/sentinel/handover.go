@@ -15,14 +15,12 @@ import (
 const (
 	// switchTime is how long the clients have to learn of a switch, before the former master resumes their writes or stops.
 	// A stopping master must not serve for much longer, or writes would be applied twice: Redisson, which polls once a second,
-	// drops its running commands when it switches and sends them again. So do clients whose load balancer cuts them off
-	// from a node that is not ready.
+	// drops its running commands when it switches and sends them again.
 	switchTime = 250 * time.Millisecond
 	// handOverMax limits a handover without a pause.
 	handOverMax = 2 * time.Second
-	// pausedHandOverMax also allows for the running writes. A paused write is safe from a load balancer, because it ends
-	// with its connection.
-	pausedHandOverMax = 4 * time.Second
+	// pausedHandOverMax also allows for the running writes.
+	pausedHandOverMax = 6 * time.Second
 	// subscribersTimeout limits the question for subscribers.
 	subscribersTimeout = 300 * time.Millisecond
 )
@@ -40,8 +38,7 @@ func (s *Service) HandOver(ctx context.Context) {
 
 // owesHandOver reports whether this node is the master, has become a last resort, and has not yet tried to name a successor.
 func (s *Service) owesHandOver() bool {
-	r := s.current.Load()
-	return r != nil && r.Master == s.deps.NodeID && !s.yielded.Load() && s.fitness() == lastResort
+	return s.IsMaster() && !s.yielded.Load() && s.fitness() == lastResort
 }
 
 // reportedFitness keeps the meta leader from replacing a master before that has paused its writes.
@@ -72,8 +69,8 @@ func (s *Service) yieldIfDue(ctx context.Context, group *sync.WaitGroup) {
 	}
 }
 
-// handOver names a successor that is fitter than own, if this node is the master. It first sets replaceable, so that the
-// meta leader replaces this node if the write fails.
+// handOver names a successor that is fitter than own, if this node is the master. It then sets replaceable, so that the
+// meta leader replaces this node if the write has failed.
 func (s *Service) handOver(parent context.Context, own fitness, replaceable *atomic.Bool) {
 	ctx, cancel := context.WithTimeout(parent, handOverMax)
 	defer cancel()
@@ -86,20 +83,24 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 		return
 	}
 	switchMaster := func(ctx context.Context) {
-		replaceable.Store(true)
+		defer replaceable.Store(true)
 		if r, version, err := s.local(); err == nil && r.Master == s.deps.NodeID {
 			r.Master = successor
 			_ = s.write(ctx, r, version)
 		}
-		clock.Pause(ctx, switchTime)
 	}
 	if s.deps.PauseWrites == nil || !s.mayHaveSubscribers(ctx, r) {
 		switchMaster(ctx)
+		clock.Pause(ctx, switchTime)
 		return
 	}
-	paused, cancel := context.WithTimeout(parent, pausedHandOverMax)
+	limit := pausedHandOverMax
+	if end, stopping := parent.Deadline(); stopping {
+		limit = min(limit, time.Until(end)*2/3) // The rest is for the commands that run when the node closes.
+	}
+	paused, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
-	s.deps.PauseWrites(paused, switchMaster)
+	s.deps.PauseWrites(paused, switchMaster, switchTime)
 }
 
 // subscriptions returns the number of channels and patterns with a subscriber on this node's Sentinel port.

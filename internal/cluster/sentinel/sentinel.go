@@ -77,8 +77,8 @@ type Deps struct {
 	OnSwitch func(from, to string)
 	// Subscriptions counts the channels and patterns with a subscriber on the Sentinel port. It is nil without that port.
 	Subscriptions func() int
-	// PauseWrites calls switchMaster while no write of a client runs. It is nil without a Sentinel port.
-	PauseWrites func(ctx context.Context, switchMaster func(context.Context))
+	// PauseWrites calls switchMaster and waits for switchTime, while no repeatable write runs. It is nil without a Sentinel port.
+	PauseWrites func(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration)
 }
 
 // Service runs on every node, because a node without a Sentinel port can lead the meta group.
@@ -271,6 +271,12 @@ func (s *Service) Await(ctx context.Context) *Record {
 			return nil
 		}
 	}
+}
+
+// IsMaster reports whether this node's Sentinel port names this node.
+func (s *Service) IsMaster() bool {
+	r := s.current.Load()
+	return r != nil && r.Master == s.deps.NodeID
 }
 
 // MasterName returns the display name of the master according to the local replica, or "".
