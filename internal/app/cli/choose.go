@@ -14,6 +14,9 @@ import (
 // headStartMax is how long chooseServer waits for the first address before it also asks the others.
 const headStartMax = time.Second
 
+// lookupMax is short, because the client looks the name up again if withNodeAddresses finds no list of nodes.
+const lookupMax = 100 * time.Millisecond
+
 // serverState is what HELLO with REPLYTIME has shown about a server. That command needs no permission, and a slow
 // cluster does not delay the reply. A higher state is a better choice.
 type serverState int
@@ -36,27 +39,32 @@ type candidate struct {
 	refusal error
 }
 
-// withNodeAddresses puts the IP addresses of the only host name before that name, if it stands for several nodes. The
-// subcommand can then choose among them. The name stays, because the addresses can change.
+// withNodeAddresses adds the IP addresses of the only host name, if it stands for several nodes. The subcommand can
+// then choose among them. The name stays, because the addresses can change.
 func withNodeAddresses(ctx context.Context, o client.Options, lookup func(context.Context, string) ([]string, error)) client.Options {
 	if len(o.Addrs) != 1 {
 		return o
 	}
-	ctx, cancel := context.WithTimeout(ctx, headStartMax)
+	ctx, cancel := context.WithTimeout(ctx, lookupMax)
 	defer cancel()
 	host, port, _ := net.SplitHostPort(o.Addrs[0])
-	ips, _ := lookup(ctx, host) // The client reports a failure.
-	var nodes []string
-	for _, ip := range ips {
-		if strings.Contains(ip, ":") == strings.Contains(ips[0], ":") { // One node can have an address of each IP version.
-			nodes = append(nodes, net.JoinHostPort(ip, port))
+	ips, _ := lookup(ctx, host)    // The client reports a failure.
+	var preferred, others []string // by IP version, because one node can have an address of each
+	for _, ip := range slices.Compact(ips) {
+		if strings.Contains(ip, ":") == strings.Contains(ips[0], ":") {
+			preferred = append(preferred, net.JoinHostPort(ip, port))
+		} else {
+			others = append(others, net.JoinHostPort(ip, port))
 		}
 	}
-	nodes = slices.Compact(nodes)
-	if len(nodes) < 2 {
+	if len(preferred) < 2 {
 		return o
 	}
-	o.Addrs = append(nodes, o.Addrs[0])
+	// One of the IP versions may not work from here, so the second address has the other. The order of a dual-stack name
+	// can repeat a node, so that address is the last of its version.
+	slices.Reverse(others)
+	second := min(1, len(others))
+	o.Addrs = slices.Concat(preferred[:1], others[:second], preferred[1:], others[second:], o.Addrs)
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
 		o.TLS.ServerName = cmp.Or(o.TLS.ServerName, host)

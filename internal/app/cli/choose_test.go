@@ -242,7 +242,8 @@ func TestWorksOnData(t *testing.T) {
 
 func TestNameOfSeveralNodes(t *testing.T) {
 	for ips, want := range map[string]string{
-		"": "db:1", "127.0.0.1": "db:1", "::1 127.0.0.1": "db:1", "127.0.0.1 ::1 127.0.0.2": "127.0.0.1:1 127.0.0.2:1 db:1",
+		"": "db:1", "127.0.0.1": "db:1", "::1 127.0.0.1": "db:1", "127.0.0.1 ::1 127.0.0.2": "127.0.0.1:1 [::1]:1 127.0.0.2:1 db:1",
+		"::1 ::2 127.0.0.1 127.0.0.2": "[::1]:1 127.0.0.2:1 [::2]:1 127.0.0.1:1 db:1",
 	} {
 		lookup := func(context.Context, string) ([]string, error) { return strings.Fields(ips), nil }
 		o := withNodeAddresses(t.Context(), client.Options{Addrs: []string{"db:1"}, TLS: new(tls.Config)}, lookup)
@@ -252,5 +253,24 @@ func TestNameOfSeveralNodes(t *testing.T) {
 		if len(o.Addrs) > 1 && o.TLS.ServerName != "db" {
 			t.Errorf("%q: TLS verifies the name %q", ips, o.TLS.ServerName)
 		}
+	}
+}
+
+func TestSlowLookupCostsLittle(t *testing.T) {
+	for delay, want := range map[time.Duration]int{90 * time.Millisecond: 3, time.Second: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			o := withNodeAddresses(t.Context(), client.Options{Addrs: []string{"db:1"}}, func(ctx context.Context, _ string) ([]string, error) {
+				select {
+				case <-time.After(delay):
+					return []string{"127.0.0.1", "127.0.0.2"}, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			})
+			if took := time.Since(began); len(o.Addrs) != want || took > 100*time.Millisecond {
+				t.Errorf("a lookup of %v gave %v after %v", delay, o.Addrs, took)
+			}
+		})
 	}
 }
