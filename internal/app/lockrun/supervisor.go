@@ -98,8 +98,9 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	for {
 		select {
 		case <-sample:
+			began := time.Now()
 			w.p.sampleSessions()
-			sample = time.After(sampleInterval)
+			sample = time.After(pauseAfterSample(time.Since(began)))
 		case <-w.p.end():
 			return true
 		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.
