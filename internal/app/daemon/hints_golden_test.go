@@ -59,7 +59,8 @@ func loadGolden(t *testing.T, name string) (steps []goldenStep) {
 var timestamps = regexp.MustCompile(`\b\d{12,15}(-\d+)?\b`)
 
 // playGolden sends the steps in pipelines, and returns the replies. It replaces each timestamp of the file by the one
-// that the server has returned in its place, so a command that has one begins a pipeline.
+// that the server has returned in its place, so a command that has one begins a pipeline. A BEGIN that fails ends one,
+// because the server refuses the commands behind it.
 func playGolden(s *simulated, node int, steps []goldenStep, length func() int) (replies []string) {
 	clients := []*pipeClient{s.dial(node), s.dial(node)}
 	defer clients[0].Close()
@@ -79,6 +80,9 @@ func playGolden(s *simulated, node int, steps []goldenStep, length func() int) (
 				}
 			}
 			pipeline = append(pipeline, step.Step)
+			if strings.EqualFold(step.Args[0], "BEGIN") && strings.HasPrefix(step.reply, `"-`) {
+				break
+			}
 		}
 		for i, reply := range clients[rest[0].client].play(pipeline, func() int { return limit }) {
 			written, _ := strconv.Unquote(rest[i].reply)
