@@ -9,16 +9,10 @@ import (
 // step then looks like a daemon that has forked twice. On a terminal, the guardian therefore samples the sessions in advance.
 
 const (
-	sampleInterval    = 250 * time.Millisecond
-	sampleIntervalMax = 5 * time.Second
+	sampleInterval = 250 * time.Millisecond
 	// samplesMin samples establish a state. One is too few: it can show a daemon that is starting, or follow the signal.
 	samplesMin = 2
 )
-
-// pauseAfterSample keeps the samples of a large job at about 1% of a core.
-func pauseAfterSample(took time.Duration) time.Duration {
-	return min(max(100*took, sampleInterval), sampleIntervalMax)
-}
 
 // sessionSamples counts the samples in which the leader of a session has had a parent in the job, and the others.
 type sessionSamples struct{ attached, detached int }

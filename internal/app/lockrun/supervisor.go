@@ -98,9 +98,8 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	for {
 		select {
 		case <-sample:
-			began := time.Now()
 			w.p.sampleSessions()
-			sample = time.After(pauseAfterSample(time.Since(began)))
+			sample = time.After(sampleInterval)
 		case <-w.p.end():
 			return true
 		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.
