@@ -3,13 +3,22 @@
 // An AsyncLocalStorage alone would report too many. Timers inherit its value, and so do the jobs of other requests in an
 // application's queue. V8's asynchronous stack trace has only the functions that are waiting for a result.
 
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 
 /** @type {AsyncLocalStorage<{frame: string, marks: unknown[]}>} */
 const storage = new AsyncLocalStorage();
 /** The number of running functions. Before Node.js 24, an enabled storage slows down all promises of the process. */
 let running = 0;
 let calls = 0;
+const moduleContext = new AsyncResource("kahuna");
+
+/**
+ * Calls a function outside the caller's asynchronous context, which work for many callers must neither see nor keep.
+ * @template T
+ * @param {() => T} work
+ * @returns {T}
+ */
+export const detached = (work) => moduleContext.runInAsyncScope(work);
 
 /**
  * Calls a function. The code that it awaits gets the marks from callerMarks.

@@ -42,6 +42,12 @@ const OPTIONS_WITHOUT_DEFAULT = `Connector blockingTimeout commandQueue monitor 
 export const isReply = (reply) => reply?.name === "ReplyError";
 
 /**
+ * @param {string} text
+ * @returns {Error} an error reply
+ */
+export const errorReply = (text) => Object.assign(new Error(text), { name: "ReplyError" });
+
+/**
  * Lets ioredis interpret an address and its options. This opens no connection.
  * @param {string | Redis} address
  * @param {Settings} options
@@ -118,6 +124,8 @@ export class Connection {
    * @type {string | undefined}
    */
   peer;
+  /** Whether the server has accepted KWATCH OPEN. */
+  hasWatchSet = false;
   #redis;
   #getPassword;
   /** @type {string | undefined} the library's name, until it is sent */
@@ -219,6 +227,17 @@ export class Connection {
    */
   async #exchange(commands, replies) {
     if (this.#redis.status === "wait") await this.#connect();
+    const calls = this.send(commands);
+    for (const call of calls) call.catch(() => {}); // the loop below ends at the first failure
+    for (const call of calls) replies.push(await call);
+  }
+
+  /**
+   * Sends commands together on a connection that is open, even if earlier ones have no reply yet. The caller limits the time.
+   * @param {Arg[][]} commands
+   * @returns {Promise<any>[]} the reply or error reply to each
+   */
+  send(commands) {
     const { stream } = this.#redis;
     stream.cork(); // the server commits the commands together that it reads together
     const calls = commands.map(async ([name, ...args]) => {
@@ -229,11 +248,7 @@ export class Connection {
     if (this.#libraryName) this.#redis.call("CLIENT", "SETINFO", "LIB-NAME", this.#libraryName).catch(() => {});
     this.#libraryName = undefined;
     stream.uncork();
-    for (const call of calls) call.catch(() => {}); // the loop below ends at the first failure
-    for (const call of calls) {
-      const reply = await call.then(convert, (error) => (isReply(error) ? error : Promise.reject(error)));
-      replies.push(reply);
-    }
+    return calls.map((call) => call.then(convert, (error) => (isReply(error) ? error : Promise.reject(error))));
   }
 
   /**

@@ -10,6 +10,7 @@ import { Renewer } from "./renewer.js";
 import { checkOptions } from "./request.js";
 import { Sequence } from "./sequence.js";
 import { transact } from "./transaction.js";
+import { WatchMux } from "./watchmux.js";
 
 export * from "./errors.js";
 export { Election, Leadership } from "./election.js";
@@ -46,7 +47,7 @@ export class Client extends Keys {
    * locks, unless a lock or election has its own.
    */
   constructor(addresses = "127.0.0.1:6379", { timeoutMs, label, ...options } = {}) {
-    const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created));
+    const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created), (created) => new WatchMux(created));
     super(pool);
     this.#pool = pool;
     this.#label = checkLabel(label);

@@ -3,7 +3,7 @@
 import { ConditionError } from "./errors.js";
 import { Guard } from "./guard.js";
 import { checkOptions, fields, Request } from "./request.js";
-
+import { Cursor, startPosition } from "./watch.js";
 
 /** @typedef {string | Buffer | bigint | number} Value A whole number must be a safe integer. */
 /** @typedef {{signal?: AbortSignal}} Abortable */
@@ -171,7 +171,7 @@ export class Keys extends Keyspace {
    * after the timestamp since, or else when the iteration does. Once it has had a reply, it outlasts
    * any outage. It throws CollectedError if the history is no longer retained. With exact, the
    * prefix is the name of one key. keysOnly leaves out the values. meta adds each change's event and
-   * previous value.
+   * previous value. All watches of a client share one connection, and a consumer that stalls delays no other.
    * @param {string} prefix
    * @param {Abortable & {since?: bigint, exact?: boolean, keysOnly?: boolean, meta?: boolean}} [options]
    * @returns {AsyncGenerator<Commit, void>}
@@ -179,13 +179,10 @@ export class Keys extends Keyspace {
   async *watch(prefix, options = {}) {
     checkOptions(options, "since", "exact", "keysOnly", "meta", "signal");
     const { since, exact, keysOnly, meta, signal } = options;
-    let position = since ?? (await this.timestamp({ signal }));
-    const request = new Request(this.#pool, { signal });
-    // For an older cluster, this client applies these two options itself.
-    const newOptions = [...(exact ? ["EXACT"] : []), ...(keysOnly ? ["KEYSONLY"] : [])];
+    const position = since ?? (await startPosition(this.#pool, signal));
+    const cursor = new Cursor(this.#pool, prefix, position, { exact, keysOnly, meta, signal });
     for (;;) {
-      const args = ["KCHANGES", prefix, "SINCE", position, ...(meta ? ["META"] : [])];
-      const [next, page] = await request.run("read", args, { deadline: Infinity, wait: ["BLOCK", Infinity], newOptions });
+      const page = await cursor.nextPage();
       /** @type {Commit[]} */
       const commits = [];
       for (const item of page) {
@@ -203,7 +200,6 @@ export class Keys extends Keyspace {
         signal?.throwIfAborted();
         yield commit;
       }
-      position = next;
     }
   }
 }

@@ -37,14 +37,14 @@ function trim(connections, kept) {
 }
 
 /**
- * The connections to one address. Each request in flight has its own.
+ * The connections to one address. Each request in flight has its own, and all watches share one.
  *
  * Waiters, in this process or in others, can use up the connections that a server accepts. So the
  * connection on which a lock or lease was granted is reserved for renewals and releases. If one of them
  * times out, the server may refuse a new connection. The old one therefore stays open as the overdue
  * one, until a request of a holder succeeds.
  */
-class Server {
+export class Server {
   #settings;
   #closed = false;
   /** @type {Connection[]} */
@@ -180,9 +180,22 @@ class Server {
     }
     this.#serveQueues();
     closeAll(this.#idle.splice(IDLE_MAX));
+    this.trimSpares();
+    if (this.#closed) this.close();
+  }
+
+  /** @returns {void} */
+  trimSpares() {
     trim(this.#idle, IDLE_KEPT);
     trim(this.#reserved, RESERVED_KEPT);
-    if (this.#closed) this.close();
+  }
+
+  /**
+   * @param {number} count
+   * @returns {void}
+   */
+  closeIdle(count) {
+    closeAll(this.#idle.splice(0, count));
   }
 
   /**
@@ -252,8 +265,9 @@ export class Pool {
    * @param {number | undefined} timeoutMs
    * @param {import("./connection.js").Settings} options
    * @param {(pool: Pool) => import("./renewer.js").Renewer} newRenewer
+   * @param {(pool: Pool) => import("./watchmux.js").WatchMux} newWatchMux
    */
-  constructor(addresses, timeoutMs, options, newRenewer) {
+  constructor(addresses, timeoutMs, options, newRenewer, newWatchMux) {
     if (addresses.length === 0) throw new RangeError("the list of addresses is empty; give at least one HOST:PORT");
     if (timeoutMs !== undefined && !(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive number`);
     this.timeoutMs = timeoutMs ?? TIMEOUT_DEFAULT_MS;
@@ -263,6 +277,7 @@ export class Pool {
     this.renewer = newRenewer(this);
     /** A second renewer, so that checks share no batch and no sender with renewals. */
     this.checker = newRenewer(this);
+    this.watches = newWatchMux(this);
   }
 
   /** @returns {number} */

@@ -14,23 +14,23 @@ import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS
  * A request blocks for one slice at most. Only a reply on its own connection shows that this
  * connection and its server still work, so a longer wait consists of several requests.
  */
-const SLICE_MS = 3000;
+export const SLICE_MS = 3000;
 /**
  * The time for the reply after a lock's slice. It covers a grant that is in flight at the end of the
  * slice: one write takes up to 4.5 s on the slowest healthy disks.
  */
 export const LOCK_SLACK_MS = 5000;
 /** The time for the reply after a watch's slice. It doubles whenever it was not enough. */
-const WATCH_SLACK_MS = 3000;
-const WATCH_SLACK_MAX_MS = 24_000;
+export const WATCH_SLACK_MS = 3000;
+export const WATCH_SLACK_MAX_MS = 24_000;
 /** The additional time that a server gives a large request. */
 const MS_PER_BYTE = 8000 / 2 ** 20;
 /** How long after its last reply a connection is used without a PING first. */
 const IDLE_TRUSTED_MS = 500;
 /** How long an option is left out after a server has refused it. */
 const UNSUPPORTED_RECHECK_MS = 60_000;
-const PAUSE_FIRST_MS = 20;
-const PAUSE_MAX_MS = 1000;
+export const PAUSE_FIRST_MS = 20;
+export const PAUSE_MAX_MS = 1000;
 
 export const TOO_MANY_CLIENTS = "max number of clients";
 const TEMPORARY = /^(TRYAGAIN|CLUSTERDOWN|MASTERDOWN|LOADING|ERR max number of clients reached)/;
@@ -81,7 +81,7 @@ export function checkOptions(options, ...known) {
  * @param {boolean} sent whether the request may have reached the server
  * @returns {KahunaError}
  */
-function classify(address, cause, sent) {
+export function classify(address, cause, sent) {
   const text = cause.message;
   if (!isReply(cause)) return new (sent ? UncertainError : UnavailableError)(`${address} did not answer: ${text}`, { cause });
   if (text.startsWith("UNCERTAIN")) return new UncertainError(`${address}: ${text}`);
@@ -111,6 +111,28 @@ export const wantsNewConnection = (error) => isTransient(error) && !error.messag
 export const isUnsupported = (error) => error instanceof ServerError && UNSUPPORTED.test(error.message);
 
 /**
+ * @param {Arg[]} args
+ * @returns {Arg} the name of a command in an error
+ */
+const describe = (args) => (args.length > 1 ? `${args[0]} ${JSON.stringify(String(args[1]).slice(0, 100))}` : args[0]);
+
+/**
+ * @param {Arg[]} args
+ * @param {Error} [failure] of the last attempt
+ * @returns {UnavailableError} the error of a command that has run out of time
+ */
+export function unavailable(args, failure) {
+  return new UnavailableError(`${describe(args)} failed, and nothing was changed: ${failure?.message}`, { cause: failure?.cause });
+}
+
+/**
+ * Jitter keeps the clients of a failed server from reconnecting all at once.
+ * @param {number} pauseMs
+ * @returns {number}
+ */
+export const jittered = (pauseMs) => (pauseMs * (1 + Math.random())) / 2;
+
+/**
  * What a command does, which decides whether it is repeated when its outcome is unknown. A "grant"
  * is idempotent, and its connection is reserved after a reply other than nil. A "write" is never
  * repeated if it may have taken effect. A "begin" is a read after which the request keeps its connection until unpin.
@@ -125,6 +147,11 @@ export const isUnsupported = (error) => error instanceof ServerError && UNSUPPOR
 /**
  * Commands that depend on each other's replies. The generator is passed the reply to each.
  * @typedef {Generator<Command, void, any>} Dialogue
+ */
+
+/**
+ * A function that reads on a connection. It must end with the request's signal, and either leave no reply outstanding or throw.
+ * @typedef {(connection: import("./connection.js").Connection, server: import("./pool.js").Server) => Promise<void>} Borrower
  */
 
 /**
@@ -290,15 +317,13 @@ export class Request {
       // A long wait must not hide a wrong address.
       const left = (this.#reached || !wait ? deadline : Math.min(deadline, reachBy)) - now();
       if (left <= 0 || (uncertain && effect === "write")) break;
-      // Jitter keeps the clients of a failed server from reconnecting all at once.
-      await sleep(Math.min((pause * (1 + Math.random())) / 2, left), signal);
+      await sleep(Math.min(jittered(pause), left), signal);
     }
-    const what = args.length > 1 ? `${args[0]} ${JSON.stringify(String(args[1]).slice(0, 100))}` : args[0];
     if (uncertain) {
-      throw new UncertainError(`${what} may or may not take effect: ${uncertain.message}`, { cause: signal.reason ?? uncertain.cause });
+      throw new UncertainError(`${describe(args)} may or may not take effect: ${uncertain.message}`, { cause: signal.reason ?? uncertain.cause });
     }
     signal.throwIfAborted();
-    throw new UnavailableError(`${what} failed, and nothing was changed: ${failure?.message}`, { cause: failure?.cause });
+    throw unavailable(args, failure);
   }
 
   /**
@@ -348,11 +373,11 @@ export class Request {
    * @param {Effect} effect
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
-   * @param {{urgent?: boolean, patience?: Patience}} [options] For urgent, see Server.take. With patience, timeoutMs
-   * bounds only the check of the connection.
+   * @param {{urgent?: boolean, patience?: Patience, borrower?: Borrower}} [options] For urgent, see Server.take. With patience, timeoutMs
+   * bounds only the check of the connection. A borrower is called in place of sending the commands.
    * @returns {Promise<any[]>} a reply or a KahunaError for each command
    */
-  async attempt(commands, effect, timeoutMs, signal, { urgent = false, patience } = {}) {
+  async attempt(commands, effect, timeoutMs, signal, { urgent = false, patience, borrower } = {}) {
     const { servers } = this.#pool;
     const server = servers[this.#index];
     let overdue = false;
@@ -382,7 +407,8 @@ export class Request {
       this.sent = now();
       this.firstSent = Math.min(this.firstSent, this.sent);
       const callMs = this.#patient ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
-      if (patience) await this.#callWhileAlive(connection, commands, patience, signal, replies);
+      if (borrower) await borrower(connection, server);
+      else if (patience) await this.#callWhileAlive(connection, commands, patience, signal, replies);
       else await connection.call(commands, callMs, signal, replies);
       server.answered(connection);
     } catch (caught) {
@@ -416,6 +442,17 @@ export class Request {
     if (distance < 0) return results;
     this.failOver(distance);
     return this.attempt(commands, effect, timeoutMs, signal, { urgent, patience });
+  }
+
+  /**
+   * Makes one attempt in which a function uses the connection.
+   * @param {Borrower} borrower
+   * @param {AbortSignal} signal
+   * @returns {Promise<KahunaError | undefined>} the failure of the attempt
+   */
+  async borrow(borrower, signal) {
+    const [failure] = await this.attempt([[]], "read", CALL_TIMEOUT_MS, signal, { borrower });
+    return failure;
   }
 
   /**

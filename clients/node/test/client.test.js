@@ -2,6 +2,7 @@
 // The server at KAHUNA_TLS_PORT has the certificate in KAHUNA_CA, which is for localhost.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { execFileSync } from "node:child_process";
 import { randomInt, randomUUID } from "node:crypto";
 import dns from "node:dns";
@@ -223,6 +224,53 @@ test("watch options", async () => {
   };
   assert.deepEqual(await changes({ keysOnly: true }), ["null false null null", "null false null null", "null true null null"]);
   assert.deepEqual(await changes({ meta: true }), ["old false set null", "new false set old", "null true delete new"]);
+});
+
+test("many watches share a connection and a listener, outside their callers' context", async (t) => {
+  const name = randomUUID();
+  const storage = new AsyncLocalStorage();
+  const contexts = []; // one for each connection
+  const password = () => {
+    contexts.push(storage.getStore());
+    return "secret";
+  };
+  await operator.call("ACL", "SETUSER", name, "on", ">secret", "~*", "+kchanges");
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, username: name, password });
+  t.after(() => own.close());
+  t.after(() => storage.disable());
+  const { signal } = new AbortController();
+  const since = await client.timestamp();
+  const watches = Array.from({ length: 1000 }, () => own.watch(name, { since, signal }));
+  for (const value of ["before", "after"]) {
+    const pages = Promise.all(watches.map((watch) => storage.run("caller", () => watch.next())));
+    assert.equal(getEventListeners(signal, "abort").length, 1);
+    await operator.call("CLIENT", "KILL", "USER", name);
+    await client.set(name, value);
+    assert((await pages).every((page) => page.value.changes[0].value === value));
+  }
+  assert(contexts.length < 20 && !contexts.includes("caller"), String(contexts));
+  assert.deepEqual(getEventListeners(signal, "abort"), []);
+});
+
+test("an invalid watch ends alone", async () => {
+  const name = randomUUID();
+  const since = await client.timestamp();
+  const valid = client.watch(name, { since }).next();
+  await assert.rejects(client.watch(name, { since: 2n ** 63n - 1n }).next(), { name: "ServerError", message: /future/ });
+  await assert.rejects(client.watch({}, { since }).next(), TypeError);
+  await client.set(name, 1);
+  assert.equal((await valid).value.changes[0].key, name);
+});
+
+test("waiting watches keep the process alive until they are aborted", () => {
+  const program = `
+    const client = new (require("kahuna-client").Client)("${ADDR}", { timeoutMs: ${PATIENCE_MS} });
+    const signal = AbortSignal.timeout(500); // its timer does not keep the process alive
+    const watch = () => client.watch("${randomUUID()}", { signal }).next().catch((error) => console.log(error.name));
+    watch();
+    watch();`;
+  const output = execFileSync(process.execPath, ["--input-type=commonjs", "-e", program], { timeout: PATIENCE_MS });
+  assert.equal(String(output), "TimeoutError\nTimeoutError\n");
 });
 
 test("sequence settings", async () => {

@@ -10,6 +10,7 @@ import { Connection, OverdueError, settingsFor } from "../src/connection.js";
 import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
+import "./watch-rules.js";
 
 const PUBLISHED = ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n];
 const ADOPTED = errorReply("ERR lease 42 has another holder, which has adopted or bound it");

@@ -5,7 +5,8 @@ import dns from "node:dns";
 import os from "node:os";
 import { setImmediate as settle } from "node:timers/promises";
 import { test } from "node:test";
-import { Connection, OverdueError } from "../src/connection.js";
+import { now } from "../src/clock.js";
+import { Connection, errorReply, OverdueError } from "../src/connection.js";
 import { Client } from "../src/index.js";
 import { Pool } from "../src/pool.js";
 
@@ -15,10 +16,10 @@ export const TOKEN = 7n;
 export const LEASE = 42n;
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-export const errorReply = (message) => Object.assign(new Error(message), { name: "ReplyError" });
+export { errorReply };
 
 // Each connection gets the address of its server, and the IP address that it would try first.
-const serverPrototype = Object.getPrototypeOf(new Pool(["any:1"], 1, {}, () => undefined).servers[0]);
+const serverPrototype = Object.getPrototypeOf(new Pool(["any:1"], 1, {}, () => undefined, () => undefined).servers[0]);
 const { take } = serverPrototype;
 serverPrototype.take = async function (...args) {
   const connection = await take.apply(this, args);
@@ -69,6 +70,10 @@ class Server {
   /** How far the wall clock has been stepped, and how long the machine has slept with its timers stopped. */
   steppedMs = 0;
   suspendedMs = 0;
+  /** The tag of the last watch of each prefix. */
+  tags = new Map();
+  /** For each connection, the function that answers its READ. */
+  #reads = new Map();
   #clock;
   /** When each connection has had its last reply, or will have it. */
   #answered = new Map();
@@ -116,6 +121,35 @@ class Server {
       signal.addEventListener("abort", end);
       connection.expire = () => reject(new OverdueError("no reply"));
     });
+  }
+
+  /** Replaces Connection.send, which carries KWATCH. A READ blocks until its time has passed, a command follows, or emit ends it. */
+  send(connection, sent) {
+    const commands = sent.map((command) => command.map(String));
+    this.calls.push({ at: this.#clock.now, connection, commands });
+    this.#reads.get(connection)?.([]);
+    return commands.map(async (command) => {
+      const [, verb, argument, prefix, , since] = command;
+      let reply = this.script(command, connection);
+      if (verb === "ADD") this.tags.set(prefix, argument);
+      if (verb === "READ") reply ??= await this.#block(connection, Number(argument));
+      await sleep(this.delayMs);
+      if (reply === SILENCE || this.silent.has(connection)) await new Promise(() => {});
+      connection.received = now();
+      return reply ?? BigInt(since ?? 1);
+    });
+  }
+
+  #block(connection, ms) {
+    return new Promise((resolve) => {
+      this.#reads.set(connection, resolve);
+      setTimeout(() => resolve([]), ms);
+    });
+  }
+
+  /** Answers the blocked READ with an event for the last watch of a prefix. */
+  emit(prefix, position, changes = [], error = null) {
+    this.#reads.forEach((answer) => answer([[Buffer.from(this.tags.get(prefix)), position, changes, error && Buffer.from(error)]]));
   }
 
   /** Answers the next commands that begin with some words. */
@@ -170,6 +204,9 @@ export function simulated(name, run, addresses = ["first:1", "second:1"]) {
     Connection.prototype.call = function (...args) {
       return server.call(this, ...args);
     };
+    t.mock.method(Connection.prototype, "send", function (commands) {
+      return server.send(this, commands);
+    });
     const client = new Client(addresses);
     try {
       await clock.run(run(client, server).finally(() => client.close()));

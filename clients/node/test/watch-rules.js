@@ -1,0 +1,250 @@
+// The rules for watches. rules.test.js runs them.
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { now } from "../src/clock.js";
+import { UnavailableError } from "../src/index.js";
+import { errorReply, SILENCE, simulated, sleep } from "./simulation.js";
+
+/** A number would round this position. */
+const LARGE = 2n ** 62n + 1n;
+const page = (timestamp) => [[timestamp, Buffer.from("key"), 1n, Buffer.from("value")]];
+const added = (server) => server.received("KWATCH ADD").map(([, , , prefix, , since]) => `${prefix}@${since}`);
+const open = (server) => [...server.connections].filter(({ closed }) => !closed);
+
+/** Returns the timestamp of a watch's first commit, or its error. */
+function first(client, prefix, options = { since: 5n }) {
+  return client.watch(prefix, options).next().then(({ value }) => value.timestamp, (error) => error);
+}
+
+/** Makes KCHANGES block for a slice, and return a position. */
+function allowPolling(server, prefix, position) {
+  server.on("KCHANGES", [position, []]);
+  server.delaysMs[`KCHANGES ${prefix}`] = 3000;
+}
+
+simulated("idle watches share one timestamp, one connection and one READ per slice", async (client, server) => {
+  for (let i = 0; i < 5000; i++) first(client, `p${i}`, {});
+  await sleep(100);
+  assert.equal(server.received("TIMESTAMP").length, 1);
+  assert.equal(added(server).length, 5000);
+  server.calls = [];
+  await sleep(60_000);
+  assert.equal(server.calls.flatMap(({ commands }) => commands).length, 20);
+  assert.equal(server.connections.size, 1);
+});
+
+simulated("a watch does not start at a timestamp that was requested earlier", async (client, server) => {
+  server.delaysMs.TIMESTAMP = 100;
+  const controller = new AbortController();
+  first(client, "aborted", { signal: controller.signal });
+  first(client, "a", {});
+  await sleep(50);
+  controller.abort();
+  server.on("TIMESTAMP", 9n);
+  first(client, "b", {});
+  await sleep(200);
+  assert.deepEqual(added(server), ["a@1", "b@9"]);
+});
+
+simulated("a stalled consumer has no request, and its connection returns to the pool", async (client, server) => {
+  const watch = client.watch("a", { since: 5n });
+  for (const position of [LARGE, LARGE + 2n]) {
+    const next = watch.next();
+    await sleep(10);
+    server.emit("a", position, page(position));
+    assert.equal((await next).value.timestamp, position);
+    await sleep(10_000);
+    await client.get("key");
+  }
+  assert.deepEqual(added(server), ["a@5", `a@${LARGE}`]);
+  assert.deepEqual(server.received("KWATCH").map(([, verb]) => verb), ["OPEN", "ADD", "READ", "ADD", "READ"]);
+  assert.equal(server.connections.size, 1);
+});
+
+simulated("watches leave each silent connection within 6 s, and resume at their positions", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  for (const [position, address] of [[LARGE, "second:1"], [LARGE + 2n, "first:1"]]) {
+    server.emit("a", position);
+    await sleep(10);
+    server.dropConnections();
+    server.calls = [];
+    await sleep(4000);
+    first(client, "b"); // a new batch does not extend the time
+    await sleep(2050);
+    assert(added(server).includes(`a@${position}`));
+    assert.equal(server.calls.at(-1).connection.address, address);
+    await sleep(4000);
+  }
+});
+
+simulated("watches keep a slow connection, also while a page arrives or the event loop is blocked", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.pauseClient(20_000);
+  server.delayMs = 2900;
+  await sleep(20_000);
+  server.dropConnections();
+  for (let i = 0; i < 10; i++) {
+    server.calls[0].connection.received = now();
+    await sleep(5900);
+  }
+  assert.equal(server.connections.size, 1);
+});
+
+simulated("the slack of watches doubles when it was not enough", async (client, server) => {
+  server.delaysMs = { PING: 1, "KWATCH OPEN": 1 };
+  server.delayMs = 8000;
+  const result = first(client, "a");
+  await sleep(7000);
+  server.emit("a", 6n, page(6n));
+  assert.equal(await Promise.race([result, sleep(9000)]), 6n);
+});
+
+simulated("a permanent error or an abort ends only its watch", async (client, server) => {
+  const controller = new AbortController();
+  const [a, b, c] = [first(client, "a"), first(client, "b", { since: 5n, signal: controller.signal }), first(client, "c")];
+  await sleep(2000);
+  server.emit("a", 5n, [], "ERR the history was collected");
+  assert.equal(String(await a), "CollectedError: ERR the history was collected");
+  controller.abort(new UnavailableError("a reason that is not retried"));
+  assert.equal(await b, controller.signal.reason);
+  for (const prefix of ["b", "c"]) {
+    await sleep(10);
+    server.emit(prefix, 6n, page(6n));
+  }
+  assert.equal(await c, 6n);
+  assert.deepEqual(server.received("KWATCH CANCEL"), [["KWATCH", "CANCEL", server.tags.get("b")]]);
+  assert.equal(server.connections.size, 1);
+});
+
+simulated("a transient error moves a single watch at once, and several once a second", async (client, server) => {
+  server.on("KWATCH ADD", errorReply("TRYAGAIN"), 1);
+  first(client, "a");
+  await sleep(50);
+  assert.equal(server.calls.at(-1).connection.address, "second:1");
+  server.script = (command) => (command[3] === "b" ? errorReply("CLUSTERDOWN") : undefined);
+  first(client, "b");
+  await sleep(900);
+  assert.equal(server.connections.size, 2);
+  await sleep(1150);
+  assert([3, 4].includes(server.connections.size)); // it depends on the jitter
+  assert(added(server).length < 15);
+  assert.deepEqual(server.received("KCHANGES"), []);
+});
+
+simulated("watches poll for a minute after OPEN is refused permanently", async (client, server) => {
+  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"), 1);
+  server.on("KWATCH OPEN", errorReply("LOADING"), 1);
+  allowPolling(server, "a", LARGE);
+  for (let i = 0; i < 20; i++) first(client, "a");
+  await sleep(59_000);
+  assert.equal(server.received("KWATCH").length, 2);
+  await sleep(10_000);
+  assert.deepEqual(added(server), Array(20).fill(`a@${LARGE}`));
+  assert.equal(open(server).length, 5); // the pool keeps four idle connections
+});
+
+simulated("a watch beyond the server's limit polls for one slice", async (client, server) => {
+  first(client, "other");
+  await sleep(1000);
+  server.on("KWATCH ADD", errorReply("ERR too many watches on this connection"), 1);
+  allowPolling(server, "a", 8n);
+  first(client, "a");
+  await sleep(3100);
+  assert.deepEqual(added(server), ["other@5", "a@5", "a@8"]);
+});
+
+simulated("an oversized watch stays off the shared connection", async (client, server) => {
+  server.on("KCHANGES", errorReply("ERR Protocol error"));
+  first(client, "a".repeat(100_000));
+  await sleep(10);
+  assert.deepEqual(server.received("KWATCH"), []);
+});
+
+simulated("only a watch that has reached no server gives up, and the backoff starts over", async (client, server) => {
+  const old = first(client, "old");
+  await sleep(10);
+  server.script = () => SILENCE;
+  await sleep(30_000);
+  const began = now();
+  assert.match(String(await first(client, "new")), /^UnavailableError: KCHANGES "new" failed, and nothing was changed/);
+  assert(now() - began >= 10_000 && now() - began <= 12_010);
+  server.script = () => errorReply("ERR max number of clients reached");
+  const refused = first(client, "refused");
+  await sleep(30_000);
+  server.script = () => undefined;
+  await sleep(2500);
+  server.on("KWATCH READ", errorReply("TRYAGAIN"), 1);
+  server.emit("old", 6n, page(6n));
+  assert.equal(await old, 6n);
+  await sleep(40);
+  server.emit("refused", 7n, page(7n));
+  assert.equal(await Promise.race([refused, sleep(10)]), 7n);
+});
+
+simulated("a wrong password and close end all watches", async (client, server) => {
+  const errors = async () => (await Promise.all([first(client, "a"), first(client, "b")])).map(({ name }) => name).join();
+  server.on("PING", errorReply("WRONGPASS"), 1);
+  assert.equal(await errors(), "ServerError,ServerError");
+  setTimeout(() => client.close(), 100);
+  assert.equal(await errors(), "ClosedError,ClosedError");
+  assert.equal(await errors(), "ClosedError,ClosedError");
+  assert.deepEqual(open(server), []);
+});
+
+simulated("aborted watches leave no connection, whichever reply is missing", async (client, server) => {
+  for (const command of ["PING", "TIMESTAMP", "KWATCH OPEN", "KWATCH READ"]) {
+    const controller = new AbortController();
+    server.script = () => undefined;
+    server.on(command, SILENCE);
+    for (const prefix of ["a", "b"]) {
+      first(client, prefix, { signal: controller.signal });
+      await sleep(100);
+    }
+    controller.abort();
+    await sleep(1);
+    assert.deepEqual(open(server), [], command);
+  }
+});
+
+simulated("a watch can start directly after the last one was aborted", async (client, server) => {
+  const controller = new AbortController();
+  first(client, "a", { signal: controller.signal });
+  await sleep(10);
+  controller.abort();
+  const result = first(client, "b");
+  await sleep(10);
+  server.emit("b", 6n, page(6n));
+  assert.equal(await result, 6n);
+});
+
+simulated("the commands of watches run in no caller's context", async (client, server) => {
+  const storage = new AsyncLocalStorage();
+  const contexts = new Set();
+  server.script = () => void contexts.add(storage.getStore());
+  for (const prefix of ["a", "b"]) {
+    storage.run(prefix, () => first(client, prefix, {}));
+    await sleep(4000);
+  }
+  storage.disable();
+  assert.deepEqual([...contexts], [undefined]);
+});
+
+simulated("the time limit applies to each batch in flight", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.on("KWATCH READ", SILENCE, 1);
+  first(client, "b");
+  await sleep(6050);
+  assert.equal(server.connections.size, 2);
+});
+
+simulated("a watch behind a load balancer retries on a new connection", async (client, server) => {
+  await Promise.all([client.get("a"), client.get("b")]);
+  server.on("KWATCH ADD", errorReply("CLUSTERDOWN"), 1);
+  first(client, "a");
+  await sleep(50);
+  assert.equal(server.connections.size, 3);
+}, ["balancer:1"]);
