@@ -1,6 +1,7 @@
 """A fake clock and a scripted server, for tests that need neither a network nor real time."""
 
 import asyncio
+import collections
 import dataclasses
 import functools
 import math
@@ -49,12 +50,21 @@ class FakeConnection:
         self.silent = False
         self.received = float("-inf")
         self._exchange: asyncio.Task[None] | None = None
+        self.watches: dict[str, str] = {}  # the prefix of each tag
+        self.events: list[list[Any]] = []  # for the next KWATCH READ
+        self._input: collections.deque[list[str]] = collections.deque()  # the commands of send without a reply
+        self._began = 0.0  # when the server began the first of them
+        self._woken = AsyncRuntime().event()
+
+    def _record(self, commands: Commands) -> Call:
+        call = Call(time.monotonic(), self, [[arg.decode() for arg in command] for command in commands])
+        self.server.calls.append(call)
+        return call
 
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         if not self.open:
             raise BrokenError("the request was interrupted")
-        call = Call(time.monotonic(), self, [[arg.decode() for arg in command] for command in commands])
-        self.server.calls.append(call)
+        call = self._record(commands)
         self._exchange = asyncio.create_task(self._answer(call, replies, self._exchange))
         await asyncio.sleep(0)  # a pause of the client can come here, before the timeout begins
         await self.resume(timeout)
@@ -79,11 +89,49 @@ class FakeConnection:
         await asyncio.sleep(blocked + self.server.delays.get(" ".join(first[:2]), self.server.delay))
         replies += answers
 
+    def send(self, commands: Commands) -> None:
+        if not self._input:
+            self._began = time.monotonic()
+        self._input += self._record(commands).commands
+
+    async def receive(self, timeout: float) -> list[Any]:
+        if not self.open:
+            raise BrokenError("the connection is closed")
+        command = self._input[0]
+        due = self._began + self.server.delays.get(" ".join(command[:2]), 0)
+        if len(self._input) == 1 and not self.events:
+            due += int(command[2]) / 1000
+        left = math.inf if self.silent else due - time.monotonic()
+        if left > 0:
+            self._woken = AsyncRuntime().event()
+            await self._woken.wait(min(timeout, left))
+            return []
+        self._began = time.monotonic()
+        return [self._answer_watch(self._input.popleft())]
+
+    def _answer_watch(self, command: list[str]) -> Any:
+        self.server.answering = self
+        reply = self.server.answer(command)
+        if isinstance(reply, ReplyError):
+            return reply
+        if command[1] == "ADD":
+            self.watches[command[2]] = command[3]
+            return int(command[-1]) if "SINCE" in command else Server.PRESENT
+        if command[1] == "CANCEL":
+            return int(self.watches.pop(command[2], None) is not None)
+        events = self.events
+        self.events = []
+        return events
+
+    def wake(self) -> None:
+        self._woken.set()
+
     def closed_by_server(self) -> bool:
         return False
 
     def interrupt(self) -> None:
         self.open = False
+        self.wake()
         if self._exchange is not None:
             self._exchange.cancel()
 
@@ -95,6 +143,7 @@ class Server:
 
     TOKEN = 7
     LEASE = 42
+    PRESENT = 100  # the position of a watch without SINCE
 
     def __init__(self, clock: _SkippingSelector) -> None:
         self.script: Callable[[list[str]], Any] = lambda _: NotImplemented
@@ -139,6 +188,16 @@ class Server:
     def received(self, prefix: str) -> list[list[str]]:
         words = prefix.split()
         return [command for call in self.calls for command in call.commands if command[: len(words)] == words]
+
+    def notify(self, prefix: str, position: int, *, changed: bool = True, error: bytes | None = None) -> None:
+        """Give the watches of a prefix an event. A change or an error ends them."""
+        page = [[position, prefix.encode(), 1, b"value"]] if changed and error is None else []
+        for connection in self.connections:
+            for tag in [tag for tag, watched in connection.watches.items() if watched == prefix]:
+                connection.events.append([tag.encode(), position, page, error])
+                connection.wake()
+                if page or error:
+                    del connection.watches[tag]
 
     def drop_connections(self) -> None:
         """Make the open connections silent, as a load balancer does that has forgotten them."""

@@ -3,6 +3,7 @@
 The server at KAHUNA_TLS_PORT has the certificate in KAHUNA_CA, which is for localhost.
 """
 
+import _thread
 import asyncio
 import concurrent.futures
 import contextlib
@@ -25,6 +26,8 @@ import redis
 import redis.asyncio
 
 import kahuna
+from kahuna._connection import Endpoint, ThreadConnection
+from kahuna._runtime import run_blocking
 
 ADDR = os.environ["KAHUNA_ADDR"]
 LONG = 3600  # a TTL within which no renewal is due
@@ -555,6 +558,110 @@ class Connections(unittest.TestCase):
             for broken in (lambda: 1 / 0, lambda: None):
                 with self.assertRaisesRegex(kahuna.UnavailableError, "the password function"):
                     timestamp(ADDR, timeout=0.01, password=broken)
+
+
+class Watches(unittest.TestCase):
+    def setUp(self) -> None:
+        self.name = uuid.uuid4().hex
+        self.threads = self.enterContext(concurrent.futures.ThreadPoolExecutor(20))
+        self.client = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, client_name=self.name))
+
+    def await_watches(self, count: int) -> None:
+        """Wait until one connection of the client has that many watches."""
+        wanted = {f"name={self.name}", f"kwatch={count}"}
+        until(lambda: any(wanted <= set(line.split()) for line in operator("CLIENT", "LIST").decode().splitlines()))
+
+    def test_threads_get_every_commit_over_tls(self) -> None:
+        def follow() -> list[int]:
+            watch = client.watch(self.name, since=since)
+            return [next(watch).changes[0].revision for _ in range(10)]
+
+        address = f"rediss://localhost:{os.environ['KAHUNA_TLS_PORT']}"
+        client = self.enterContext(kahuna.Client(address, timeout=PATIENCE, ssl_ca_certs=os.environ["KAHUNA_CA"]))
+        since = client.timestamp()
+        followers = [self.threads.submit(follow) for _ in range(20)]
+        revisions = [client.set(self.name, bytes(20_000)) for _ in range(10)]
+        self.assertEqual([follower.result(PATIENCE) for follower in followers], [revisions] * 20)
+
+    def test_a_signal_handler_that_forks_or_raises_harms_no_other_watch(self) -> None:
+        def interrupt() -> None:
+            self.await_watches(2)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        def handle(*_: object) -> None:
+            if child := os.fork():
+                os.waitpid(child, 0)
+                raise KeyboardInterrupt
+            signal.alarm(PATIENCE)
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handle))
+        parent = os.getpid()
+        other = self.threads.submit(next, self.client.watch(self.name))
+        self.threads.submit(interrupt)
+        with self.assertRaises(KeyboardInterrupt):
+            try:
+                next(self.client.watch(self.name + "idle"))
+            except kahuna.LostError:
+                self.client.set(self.name, "from the child")
+            finally:
+                if os.getpid() != parent:
+                    os._exit(0)
+        self.assertEqual(other.result(PATIENCE).changes[0].text, "from the child")
+
+    def test_an_interruption_without_a_signal_ends_a_watch(self) -> None:
+        def interrupt() -> None:
+            self.await_watches(1)
+            _thread.interrupt_main(signal.SIGUSR1)
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, signal.default_int_handler))
+        self.threads.submit(interrupt)
+        with mock.patch("kahuna._runtime._THREAD_WAKE_INTERVAL", 0.05):
+            self.assertRaises(KeyboardInterrupt, next, self.client.watch(self.name))
+
+    def test_an_exception_during_the_start_of_the_thread_reaches_the_caller(self) -> None:
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        with mock.patch("_thread.start_new_thread", side_effect=RuntimeError("time limit")):
+            self.assertRaises(RuntimeError, next, self.client.watch(self.name, since=since))
+        self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE)
+
+    def test_a_large_batch_does_not_block_a_large_reply(self) -> None:
+        def serve() -> None:
+            with listener.accept()[0] as peer, peer.makefile("rb") as lines:
+                while (line := lines.readline()) != b"ECHO\r\n":
+                    if line in (b"PING\r\n", b"CLIENT\r\n"):
+                        peer.sendall(b"+OK\r\n")
+                peer.sendall(b"$%d\r\n%b\r\n" % (len(large), large))
+
+                lines.read(len(large))
+                peer.sendall(b":1\r\n")
+                lines.read()
+
+        large = bytes(16 << 20)  # more than the buffers of the sockets hold
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        self.threads.submit(serve)
+        endpoint = Endpoint(redis.Redis, f"127.0.0.1:{listener.getsockname()[1]}", {})
+        connection = self.enterContext(contextlib.closing(ThreadConnection(endpoint, None, PATIENCE)))
+        for _ in range(2):
+            run_blocking(connection.call([[b"PING"]], PATIENCE, []))
+        connection.send([[b"ECHO"], [b"EXISTS", large]])
+        replies = []
+        while len(replies) < 2:
+            replies += run_blocking(connection.receive(PATIENCE))
+        self.assertTrue(replies == [large, 1])
+
+    def test_one_event_loop_after_another(self) -> None:
+        async def watch() -> None:
+            waits = [asyncio.ensure_future(anext(client.watch(self.name + suffix))) for suffix in ("", "idle")]
+            await asyncio.to_thread(self.await_watches, 2)
+            operator("SET", self.name, 1)
+            await asyncio.wait_for(waits[0], PATIENCE)
+
+        client = kahuna.aio.Client(ADDR, timeout=PATIENCE, client_name=self.name)
+        with self.assertNoLogs("asyncio"):
+            for _ in range(2):
+                asyncio.run(watch())
+            asyncio.run(client.close())
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):

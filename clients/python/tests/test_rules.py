@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import unittest
+from typing import Any
 from unittest import mock
 
 from simulation import SILENCE, Server, simulated
@@ -1063,6 +1064,237 @@ class Timeouts(unittest.TestCase):
                 self.assertEqual(len(server.received("BEGIN")), attempts, options)
         with self.assertRaisesRegex(ValueError, "total_timeout is 0"):
             await client.transaction(lambda tx: tx.set("a", 1), total_timeout=0)
+
+
+async def start_watches(client: Client, *prefixes: str, **options: Any) -> list[asyncio.Future[kahuna.Commit]]:
+    """Start a wait for the first commit of each prefix."""
+    waits = [asyncio.ensure_future(anext(client.watch(prefix, **options))) for prefix in prefixes]
+    asyncio.gather(*waits, return_exceptions=True)  # retrieves the errors of those that end with the client
+    await asyncio.sleep(0.1)
+    return waits
+
+
+def watched(server: Server) -> list[tuple[str, list[str]]]:
+    """Return the address and the watched prefixes of each open connection."""
+    return [(c.address, sorted(c.watches.values())) for c in server.connections if c.open]
+
+
+class Watches(unittest.TestCase):
+    @simulated
+    async def test_idle_watches_share_one_connection_and_one_read(self, client: Client, server: Server) -> None:
+        waits = await start_watches(client, *map(str, range(600)))
+        server.calls.clear()
+        await asyncio.sleep(30)
+        self.assertEqual(server.received(""), [["KWATCH", "READ", "3000"]] * 10)
+        self.assertEqual(len(server.connections), 1)
+        server.notify("599", 101)
+        self.assertEqual((await waits[599]).timestamp, 101)
+
+    @simulated
+    async def test_a_start_and_a_cancellation_do_not_wait_for_the_read(self, client: Client, server: Server) -> None:
+        cancel = kahuna.Cancellation()
+        await start_watches(client, "a")
+        (wait,) = await start_watches(client, "b", since=0, meta=True, exact=True, cancel=cancel)
+        self.assertEqual(server.received("KWATCH ADD")[-1][3:], ["b", "META", "EXACT", "SINCE", "0"])
+        cancel.cancel()
+        await asyncio.sleep(0.1)
+        self.assertIsInstance(wait.exception(), kahuna.CancelledError)
+        self.assertEqual(watched(server), [("first:1", ["a"])])
+
+    @simulated
+    async def test_the_event_of_a_cancelled_watch_is_ignored(self, client: Client, server: Server) -> None:
+        other, wait = await start_watches(client, "a", "b")
+        wait.cancel()
+        server.notify("b", 101)
+        await asyncio.sleep(1)
+        self.assertFalse(other.done())
+
+    @simulated
+    async def test_the_last_cancellation_waits_for_no_server(self, client: Client, server: Server) -> None:
+        (wait,) = await start_watches(client, "a")
+        server.drop_connections()
+        wait.cancel()
+        await asyncio.sleep(0.001)
+        self.assertEqual((watched(server), len(asyncio.all_tasks())), ([], 1))
+
+    @simulated
+    async def test_a_stalled_consumer_leaves_the_connection_to_the_pool(self, client: Client, server: Server) -> None:
+        watch = client.watch("a")
+        for position in (101, 102):
+            asyncio.get_running_loop().call_later(1, server.notify, "a", position)
+            await anext(watch)
+            await client.get("a")
+            self.assertEqual((watched(server), len(asyncio.all_tasks())), ([("first:1", [])], 1))
+        self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a"], ["a", "SINCE", "101"]])
+        self.assertEqual(len(server.received("KWATCH OPEN")), 1)
+
+    @simulated
+    async def test_a_silent_connection_is_left_with_the_positions(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.notify("a", 150, changed=False)
+        await start_watches(client, "b")
+        server.drop_connections()
+        for _ in range(58):  # further batches do not extend the time
+            await start_watches(client, "c")
+        self.assertEqual(len(server.received("KWATCH ADD")), 2 + 7)  # eight batches are in flight
+        server.calls.clear()
+        await asyncio.sleep(0.2)
+        added = [add[3:] for add in server.received("KWATCH ADD")]
+        self.assertEqual(added, [["a", "SINCE", "150"], ["b", "SINCE", "100"], *[["c"]] * 58])
+        self.assertEqual(server.calls[-1].connection.address, "second:1")
+
+    @simulated
+    async def test_a_slow_server_gets_more_time_until_it_has_replied(self, client: Client, server: Server) -> None:
+        server.delays["KWATCH ADD"] = 8
+        await start_watches(client, "a", since=1)
+        await asyncio.sleep(60)
+        self.assertEqual(len(server.connections), 2)
+        server.drop_connections()
+        await asyncio.sleep(6.1)
+        self.assertEqual(len(server.connections), 3)
+
+    @simulated
+    async def test_a_blocked_loop_and_a_slow_reply_are_no_failure(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.pause_client(60)
+        await asyncio.sleep(1)
+        server.delays["KWATCH READ"] = 50
+        for _ in range(12):
+            server.connections[0].received = time.monotonic()
+            await asyncio.sleep(5)
+        self.assertEqual(len(server.connections), 1)
+
+    @simulated
+    async def test_a_started_watch_outlasts_an_outage(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.on("PING", SILENCE, times=20)
+        server.drop_connections()
+        await asyncio.sleep(100)
+        server.connections[-1].close()
+        await asyncio.sleep(0.1)  # the backoff has started over
+        self.assertEqual(watched(server), [("first:1", ["a"])])
+
+    @simulated
+    async def test_a_watch_that_cannot_start_fails_after_the_timeout(self, client: Client, server: Server) -> None:
+        for since, command, reply in ((None, "PING", SILENCE), (1, "PING", SILENCE), (None, "KWATCH ADD", "TRYAGAIN")):
+            server.script = lambda _: NotImplemented
+            server.on(command, reply)
+            began = time.monotonic()
+            with self.assertRaisesRegex(kahuna.UnavailableError, "failed, and nothing was changed"):
+                await anext(client.watch("a", since=since))
+            self.assertAlmostEqual(time.monotonic() - began, 11, delta=1)
+
+    @simulated
+    async def test_a_watch_with_a_position_waits_for_a_server_that_replies(
+        self, client: Client, server: Server
+    ) -> None:
+        for command in ("PING", "KWATCH OPEN", "KWATCH ADD"):
+            server.script = lambda _: NotImplemented
+            server.calls.clear()
+            server.on(command, "LOADING")
+            (wait,) = await start_watches(client, "a", since=1)
+            await asyncio.sleep(30)
+            self.assertTrue(wait.cancel())
+            self.assertLess(len(server.received(command)), 70)
+            self.assertEqual(server.received("KCHANGES"), [])
+
+    @simulated
+    async def test_only_a_watch_without_a_position_shortens_an_attempt(self, _: Client, server: Server) -> None:
+        server.on("PING", SILENCE)
+        async with Client("first:1") as client:
+            for since, seconds in ((None, 10), (1, 12)):
+                began = time.monotonic()
+                with self.assertRaises(kahuna.UnavailableError):
+                    await anext(client.watch("a", since=since))
+                self.assertAlmostEqual(time.monotonic() - began, seconds, delta=0.1)
+
+    @simulated
+    async def test_a_retry_prefers_a_new_connection(self, _: Client, server: Server) -> None:
+        async with Client("all:1") as client:
+            await asyncio.gather(client.get("a"), client.get("b"))
+            server.fail_at(["10.0.0.1"], "CLUSTERDOWN")
+            server.on("KWATCH OPEN", b"OK")
+            await start_watches(client, "a")
+            self.assertEqual(len(server.received("KWATCH ADD")), 2)
+
+    @simulated
+    async def test_the_error_of_the_last_watch_leaves_no_task(self, client: Client, server: Server) -> None:
+        server.on("KWATCH ADD", "NOPERM")
+        await start_watches(client, "a")
+        self.assertEqual((watched(server), len(asyncio.all_tasks())), ([], 1))
+
+    @simulated
+    async def test_a_watch_that_begins_to_poll_outlasts_an_outage(self, client: Client, server: Server) -> None:
+        server.on("KWATCH ADD", "too many watches on this connection")
+        server.on("PING", SILENCE)
+        server.on("PING", b"PONG", times=1)
+        (wait,) = await start_watches(client, "a", since=1)
+        await asyncio.sleep(60)
+        self.assertFalse(wait.done())
+
+    @simulated
+    async def test_a_wrong_password_ends_all_watches_at_once(self, client: Client, server: Server) -> None:
+        server.on("PING", "WRONGPASS")
+        errors = {wait.exception() for wait in await start_watches(client, "a", "b")}
+        self.assertEqual([type(error) for error in errors], [kahuna.ServerError] * 2)
+
+    @simulated
+    async def test_a_permanent_error_ends_only_its_watch(self, client: Client, server: Server) -> None:
+        server.on("KWATCH ADD", "NOPERM", times=1)
+        forbidden, collected, _ = await start_watches(client, "a", "b", "c")
+        server.notify("b", 100, error=b"ERR the history was collected")
+        await asyncio.sleep(1)
+        self.assertEqual(repr(forbidden.exception()), "ServerError('NOPERM')")
+        self.assertEqual(repr(collected.exception()), "CollectedError('the history was collected')")
+        self.assertEqual(watched(server), [("first:1", ["c"])])
+
+    @simulated
+    async def test_a_transient_error_moves_a_settled_or_unshared_connection(
+        self, client: Client, server: Server
+    ) -> None:
+        server.on("KWATCH ADD", "TRYAGAIN", times=1)
+        await start_watches(client, "a")
+        await start_watches(client, "b")
+        for address in ("second:1", "first:1"):
+            server.notify("a", 100, error=b"CLUSTERDOWN")
+            await asyncio.sleep(1)
+            self.assertEqual(watched(server), [(address, ["a", "b"])])
+
+    @simulated
+    async def test_watches_poll_an_older_server_for_a_minute(self, client: Client, server: Server) -> None:
+        server.on("KWATCH OPEN", "unknown command 'KWATCH'", times=1)
+        server.on("KCHANGES", [120, []])
+        server.delays["KCHANGES a"] = 3
+        await start_watches(client, "a")
+        await asyncio.sleep(62)
+        self.assertEqual(len(server.received("KCHANGES a")), 20)
+        self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a", "SINCE", "120"]])
+
+    @simulated
+    async def test_a_watch_beyond_the_limit_polls_for_one_slice(self, client: Client, server: Server) -> None:
+        server.on("KWATCH ADD", "too many watches on this connection", times=1)
+        server.on("KCHANGES", [120, []])
+        await start_watches(client, "a", "b", since=5)
+        self.assertEqual(server.received("KCHANGES"), [["KCHANGES", "a", "SINCE", "5", "BLOCK", "3000"]])
+        self.assertEqual(watched(server)[0], ("first:1", ["a", "b"]))
+
+    @simulated
+    async def test_a_watch_polls_without_a_thread_or_with_a_huge_prefix(self, client: Client, server: Server) -> None:
+        server.on("KCHANGES", [120, [[120, b"a", 1, b"value"]]])
+        with mock.patch.object(client._pool.runtime, "spawn_atomically", return_value=False):
+            await anext(client.watch("a"))
+        await anext(client.watch("a" * 100_000))
+        self.assertEqual(server.received("KWATCH"), [])
+
+    @simulated
+    async def test_a_watch_outlasts_the_cancellation_of_other_tasks(self, client: Client, server: Server) -> None:
+        wait = asyncio.ensure_future(anext(client.watch("a")))
+        for pause in (0, 1):  # without a pause, the task of the multiplexer has not begun
+            await asyncio.sleep(pause)
+            for task in asyncio.all_tasks() - {wait, asyncio.current_task()}:
+                task.cancel()
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+        self.assertEqual((await wait).timestamp, 101)
 
 
 class Structure(unittest.TestCase):

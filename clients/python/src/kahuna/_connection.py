@@ -86,11 +86,23 @@ class Connection(Protocol):
     async def resume(self, timeout: float) -> None:
         """Go on with the call that has just raised OverdueError."""
 
+    def send(self, commands: Commands) -> None:
+        """Queue commands whose replies receive returns. It does not block, and earlier replies may be outstanding.
+
+        The connection must have completed two calls. Another call may follow once all replies are received.
+        """
+
+    async def receive(self, timeout: float) -> list[Any]:
+        """Return the next replies to send. It returns none after the timeout or wake, and may do so earlier."""
+
+    def wake(self) -> None:
+        """Make receive return. Any thread may call it, but not during or after close."""
+
     def closed_by_server(self) -> bool:
         """Report whether input has arrived that no call awaits, such as the end of the stream. It does not block."""
 
     def interrupt(self) -> None:
-        """Make the current and all later calls fail. Unlike the other methods, any thread may call it.
+        """Make the current and all later calls fail. Any thread may call it.
 
         The server sees the end of the connection even if a forked child has a copy of the socket.
         """
@@ -293,6 +305,10 @@ _CLASSES: dict[Any, Any] = {
 }
 
 
+def _pack(connection: Any, commands: Commands) -> bytes:
+    return b"".join(part for args in commands for part in connection.pack_command(*args))
+
+
 class ThreadConnection:
     received = float("-inf")  # a call reads to its end any reply that has begun
 
@@ -304,6 +320,8 @@ class ThreadConnection:
         self._expected = 0  # how many of them the last call has sent
         self._naming: Commands = []  # the end of the last call, whose replies it does not await
         self._replies: list[Any] = []  # those of the last call
+        self._output = bytearray()  # what send has queued and the socket has not accepted yet
+        self._wakeup: tuple[socket.socket, ...] = ()  # receive waits for the first, and wake writes to the second
         self._interrupted = False
         self._pid = os.getpid()
 
@@ -315,7 +333,7 @@ class ThreadConnection:
         deadline = _clock.now() + timeout
         self._naming = self._endpoint.naming if self._socket is None else []
         commands = [*commands, *self._naming]
-        packed = memoryview(b"".join(part for args in commands for part in self._connection.pack_command(*args)))
+        packed = memoryview(_pack(self._connection, commands))
         chunks = [packed[i : i + _CHUNK_BYTES] for i in range(0, len(packed), _CHUNK_BYTES)]
         with _converting_errors():
             if self._socket is None:
@@ -340,6 +358,45 @@ class ThreadConnection:
                 _await_readable(self._socket, max(0, deadline - _clock.now()))
             self._unread -= 1
         self._replies = []  # an idle connection must not keep a large reply alive
+
+    def send(self, commands: Commands) -> None:
+        if not self._wakeup:
+            with _converting_errors():
+                pair = socket.socketpair()
+            for end in pair:
+                end.setblocking(False)
+            self._wakeup = pair
+        self._output += _pack(self._connection, commands)
+
+    async def receive(self, timeout: float) -> list[Any]:
+        replies: list[Any] = []
+        if self._output:
+            self._write()
+        if self._read(replies):
+            return replies
+        ready = _await_ready([self._socket, self._wakeup[0]], timeout, write=bool(self._output))
+        self._check()
+        if self._wakeup[0].fileno() in ready:
+            self._wakeup[0].recv(_CHUNK_BYTES)
+        self._read(replies)
+        return replies
+
+    def _write(self) -> None:
+        """Write as much as the socket accepts at once. A server that is sending a large reply may not read."""
+        self._check()
+        assert self._socket is not None
+        timeout = self._socket.gettimeout()
+        with _converting_errors():
+            self._socket.settimeout(0)
+            with contextlib.suppress(BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+                written = self._socket.send(self._output[:_CHUNK_BYTES])
+                del self._output[:written]
+            self._socket.settimeout(timeout)
+
+    def wake(self) -> None:
+        if self._wakeup:
+            with contextlib.suppress(BlockingIOError):
+                self._wakeup[1].send(b"\0")
 
     def closed_by_server(self) -> bool:
         return self._socket is not None and not self._unread and _await_readable(self._socket, 0)
@@ -371,16 +428,34 @@ class ThreadConnection:
         self._interrupted = True
         # In a forked child, redis-py closes the descriptor and leaves the parent's socket open.
         self._connection.disconnect()
+        for end in self._wakeup:
+            end.close()
 
 
 def _await_readable(sock: Any, timeout: float) -> bool:
-    if (descriptor := sock.fileno()) < 0:  # a signal handler has forked, and this is the child
-        return True
-    if hasattr(select, "poll"):  # select fails for descriptors above 1023
-        poll = select.poll()
+    return bool(_await_ready([sock], timeout, write=False))
+
+
+def _await_ready(sockets: list[Any], timeout: float, *, write: bool) -> list[int]:
+    """Wait until a socket is readable or, with write, the first is writable. Return the descriptors that are."""
+    descriptors = [sock.fileno() for sock in sockets]
+    if descriptors[0] < 0:  # a signal handler has forked, and this is the child
+        return descriptors
+    if not hasattr(select, "poll"):
+        readable, writable, _ = select.select(descriptors, descriptors[:1] if write else [], [], timeout)
+        return readable + writable
+    poll = select.poll()  # select fails for descriptors above 1023
+    for descriptor in descriptors:
         poll.register(descriptor, select.POLLIN)
-        return bool(poll.poll(timeout * 1000))
-    return bool(select.select([descriptor], [], [], timeout)[0])
+    if write:
+        poll.modify(descriptors[0], select.POLLIN | select.POLLOUT)
+    return [descriptor for descriptor, _ in poll.poll(timeout * 1000)]
+
+
+def wake_waiter(waiter: "asyncio.Future[None]") -> None:
+    """Wake the task that awaits a future, unless that has happened or its event loop is closed."""
+    if not waiter.done() and not waiter.get_loop().is_closed():
+        waiter.set_result(None)
 
 
 # The parent's connections in a forked child. Their finalizers would use the selector of the event
@@ -402,6 +477,9 @@ class AsyncConnection:
         self._start = start
         self._exchange: asyncio.Task[None] | None = None
         self._socket: Any = None
+        self._unread = 0  # replies to send that have not arrived
+        self._arrived: list[Any] = []  # those that receive has not returned yet
+        self._receiver: asyncio.Future[None] | None = None  # what receive awaits
         self._naming: Commands = []  # the end of the last call, whose replies it does not await
         self._interrupted = False
         self._pid = os.getpid()
@@ -426,9 +504,63 @@ class AsyncConnection:
             await asyncio.wait([self._exchange], timeout=min(_clock.now() - deadline, timeout))
         if not self._exchange.done():
             raise OverdueError(f"no reply within {timeout:.1f} s")
+        self._check_exchange()
+
+    def _check_exchange(self) -> None:
+        """Raise the error of the last exchange, if it has failed."""
+        assert self._exchange is not None
         if self._exchange.cancelled():
             raise BrokenError("the request was interrupted")
-        self._exchange.result()
+        if self._exchange.done():
+            self._exchange.result()
+
+    def send(self, commands: Commands) -> None:
+        if self._interrupted:
+            raise BrokenError("the request was interrupted")
+        self._check_exchange()
+        writer = self._connection._writer
+        if writer is None or writer.is_closing():
+            raise BrokenError("the connection is closed")
+        writer.write(_pack(self._connection, commands))
+        reading = self._unread > 0
+        self._unread += len(commands)
+        if not reading:
+            self._exchange = self._start(self._read_ahead())
+            self._exchange.add_done_callback(lambda _: self.wake())
+
+    async def _read_ahead(self) -> None:
+        with _converting_errors():
+            while self._unread:
+                reply = await self._read()
+                self._arrived.append(reply)
+                self._unread -= 1
+                self.wake()
+
+    async def _read(self) -> Any:
+        try:
+            return await self._connection.read_response()
+        except redis.ResponseError as error:
+            return _reply_error(error)
+
+    async def receive(self, timeout: float) -> list[Any]:
+        if not self._arrived:
+            self._check_exchange()
+            loop = asyncio.get_running_loop()
+            self._receiver = loop.create_future()
+            timer = loop.call_later(timeout, self.wake)
+            try:
+                await self._receiver
+            finally:
+                timer.cancel()
+        if self._interrupted:
+            raise BrokenError("the request was interrupted")
+        replies = self._arrived
+        self._arrived = []
+        return replies
+
+    def wake(self) -> None:
+        if self._receiver is not None:
+            wake_waiter(self._receiver)
 
     def closed_by_server(self) -> bool:
         if self._socket is None or self._exchange is None or not self._exchange.done():
@@ -451,8 +583,7 @@ class AsyncConnection:
             await last  # it reads its own late replies
         unread = len(self._naming)
         self._naming = self._endpoint.naming if self._socket is None else []
-        sent = [*commands, *self._naming]
-        packed = [b"".join(part for args in sent for part in self._connection.pack_command(*args))]
+        packed = [_pack(self._connection, [*commands, *self._naming])]
         with _converting_errors():
             if self._socket is None:
                 await self._endpoint.set_password(self._connection, can_await=True)
@@ -461,13 +592,9 @@ class AsyncConnection:
                 self._record_arrivals(self._connection._reader)
             await self._connection.send_packed_command(packed, check_health=False)
             for _ in range(unread):
-                with contextlib.suppress(redis.ResponseError):
-                    await self._connection.read_response()
+                await self._read()
             for _ in commands:
-                try:
-                    replies.append(await self._connection.read_response())
-                except redis.ResponseError as error:
-                    replies.append(_reply_error(error))
+                replies.append(await self._read())
 
     def interrupt(self) -> None:
         self._interrupted = True
@@ -475,6 +602,7 @@ class AsyncConnection:
             return
         if self._exchange is not None:
             self._exchange.cancel()
+        self.wake()
         if self._socket is not None:
             with contextlib.suppress(OSError), self._socket.dup() as duplicate:  # uvloop's socket has no shutdown
                 duplicate.shutdown(socket.SHUT_RDWR)

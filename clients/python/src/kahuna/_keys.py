@@ -2,7 +2,6 @@
 
 import functools
 import itertools
-import math
 import operator
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
@@ -12,10 +11,10 @@ from ._guard import send_guarded
 from ._lifetime import Cancellation, cancellable
 from ._pool import Pool
 from ._renewal import Lease
-from ._request import Arg, Effect, Request, Wait, decode, encode, fields, millis
+from ._request import Arg, Effect, Request, decode, encode, fields, millis
+from ._watch import Watch, WatchingPool
 from .errors import ConditionError
 
-_BLOCK = Wait("BLOCK", math.inf)
 _CHANGE_FIELDS = (b"timestamp", b"key", b"revision", b"value")  # of an entry without META
 
 
@@ -138,7 +137,7 @@ async def _send_alone(pool: Pool, effect: Effect, *args: Arg) -> Any:
 class Keys(Keyspace):
     """The key operations of a client."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: WatchingPool) -> None:
         super().__init__(functools.partial(_send_alone, pool))
         self._pool = pool
 
@@ -177,15 +176,10 @@ class Keys(Keyspace):
         meta adds each change's event and previous value.
         """
         with cancellable(self._pool.lifetime, cancel) as scope:
-            position = await Request(self._pool, scope).run(Effect.READ, "TIMESTAMP") if since is None else since
-            request = Request(self._pool, scope)
-            # For an older cluster, this client applies these two options itself.
-            filters = ["EXACT"] * exact + ["KEYSONLY"] * keys_only
+            filters = [b"EXACT"] * exact + [b"KEYSONLY"] * keys_only
+            watch = Watch(self._pool, scope, prefix, since, meta, filters)
             while True:
-                args: list[Arg] = ["KCHANGES", prefix, "SINCE", position, *["META"] * meta]
-                position, page = await request.run(
-                    Effect.READ, *args, deadline=math.inf, wait=_BLOCK, new_options=filters
-                )
+                page = await watch.next_page()
                 entries = [fields(e) if meta else dict(zip(_CHANGE_FIELDS, e, strict=False)) for e in page]
                 for timestamp, group in itertools.groupby(entries, key=operator.itemgetter(b"timestamp")):
                     changes = [_change(e, keys_only) for e in group if not exact or e[b"key"] == encode(prefix)]

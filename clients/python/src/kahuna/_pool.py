@@ -39,6 +39,7 @@ class Link:
     connection: Connection
     reusable: bool  # false if its socket timeout is too short for requests other than renewals
     replied: float = -math.inf
+    has_watch_set: bool = False  # the set is empty while the link is spare
 
 
 @dataclass(eq=False)
@@ -82,7 +83,7 @@ def _trim(links: list[Link], kept: int) -> None:
 
 
 class Pool:
-    """The connections of a client. Each request in flight has its own.
+    """The connections of a client. Each request in flight has its own, and all watches share one.
 
     Waiters, in this process or in others, can use up the connections that a server accepts. So the
     connection on which a lock or lease was granted is reserved for renewals and releases. If one of
@@ -189,15 +190,19 @@ class Pool:
             except socket.gaierror as error:
                 raise BrokenError(str(error)) from error
 
+    def attach(self) -> None:
+        """Prepare a request. The connections and tasks of an earlier event loop have ended with it."""
+        if not self.runtime.attach():
+            self._close_spare()
+            self._reset_tasks()
+
     async def take(self, server: Server, holder: bool, timeout: float, *, urgent: bool, fresh: bool) -> Link:
         """Return a link for one call. A new one is not connected yet. With fresh, a new one is preferred.
 
         Only a few links are opened at a time, unless the call is urgent. The other calls take the next
         link that becomes free. They fail if the server gives no reply at all for timeout seconds.
         """
-        if not self.runtime.attach():  # the connections and tasks of an earlier event loop have ended with it
-            self._close_spare()
-            self._reset_tasks()
+        self.attach()
         if fresh or not server.has_spare(holder):
             await self._resolve(server, timeout)
         timeout = min(timeout, self.probe_timeout)

@@ -13,6 +13,7 @@ from ._connection import TOO_MANY_CLIENTS
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
 from ._request import Command, Dialogue, Effect, Request, advance, encode, is_transient, wants_new_connection
+from ._watch import WatchingPool
 from .errors import KahunaError, LostError, ServerError
 
 _BATCH_MAX = 1000
@@ -268,10 +269,11 @@ class Renewer:
             commands = following
 
 
-class RenewingPool(Pool):
+class RenewingPool(WatchingPool):
     """A pool with the renewers for its holds and leases."""
 
     def _reset_tasks(self) -> None:
+        super()._reset_tasks()
         self.renewer = Renewer(self)
         self.checker = Renewer(self)  # so that checks share no batch and no sender with renewals
 

@@ -4,7 +4,7 @@ import contextlib
 import enum
 import math
 import random
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from . import _clock
@@ -23,8 +23,8 @@ SLICE = 3.0
 # slice: one write takes up to 4.5 s on the slowest healthy disks.
 LOCK_SLACK = 5.0
 # The time for the reply after a watch's slice. It doubles whenever it was not enough.
-_WATCH_SLACK = 3.0
-_WATCH_SLACK_MAX = 24.0
+WATCH_SLACK = 3.0
+WATCH_SLACK_MAX = 24.0
 _TIMEOUT_SLACK = 1.0  # for the reply that reports the timeout of a transaction
 _SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
 _IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
@@ -71,7 +71,7 @@ def is_unsupported(error: KahunaError) -> bool:
     return isinstance(error, ServerError) and any(text in str(error) for text in _UNSUPPORTED)
 
 
-def _classify(address: str, error: BrokenError | ReplyError, sent: bool) -> KahunaError:
+def classify(address: str, error: BrokenError | ReplyError, sent: bool) -> KahunaError:
     """Convert the error of a connection. sent is whether the request may have reached the server."""
     text = str(error)
     lease_lost = text.startswith("lease ") and (" has ended" in text or " has another holder" in text)
@@ -105,6 +105,23 @@ def wants_new_connection(error: object) -> bool:
     Behind a load balancer or a name with several addresses, only a new connection reaches another node.
     """
     return is_transient(error) and TOO_MANY_CLIENTS not in str(error)
+
+
+def _describe(command: Sequence[bytes]) -> str:
+    return " ".join(decode(arg[:100]) for arg in command[:2]).encode("unicode_escape").decode()
+
+
+def unavailable(command: Sequence[bytes], failure: KahunaError) -> UnavailableError:
+    """Return the error of a command whose time has run out. failure is that of its last attempt."""
+    return UnavailableError(f"{_describe(command)} failed, and nothing was changed: {failure}")
+
+
+def backoff(longest: float = _PAUSE_MAX) -> Iterator[float]:
+    """Yield the pauses between attempts. Jitter keeps the clients of a failed server from reconnecting all at once."""
+    pause = _PAUSE_FIRST
+    while True:
+        yield random.uniform(pause / 2, pause)
+        pause = min(2 * pause, _PAUSE_MAX, longest)
 
 
 class Effect(enum.Enum):
@@ -176,7 +193,7 @@ class Request:
         self._moves_pool = skip is None
         self._index = (pool.current + (skip or 0)) % len(pool.servers)
         self._began = _clock.now()
-        self._reached = False  # whether any server has replied since then, to any request
+        self.reached = False  # whether any server has replied since then, to any request
 
     async def run(
         self,
@@ -209,9 +226,9 @@ class Request:
             reply_timeout = TRANSACTION_TIMEOUT
         reach_by = _clock.now() + self.pool.timeout
         deadline = reach_by if deadline is None else deadline
-        pause = _PAUSE_FIRST
+        pauses = backoff(attempt / 2)
         watches = wait is not None and wait.keyword == "BLOCK"
-        slack = _WATCH_SLACK if watches else LOCK_SLACK
+        slack = WATCH_SLACK if watches else LOCK_SLACK
         # A lock with LOCK_SLACK is not repeated early. That would save little time, and it may still be granted.
         if wait is not None and not watches and reply_timeout is not None:
             repeat = REPEAT_LOCK
@@ -273,23 +290,21 @@ class Request:
             if slow and isinstance(failure, UncertainError):
                 self.overdue = True
                 if watches:
-                    slack = min(2 * slack, _WATCH_SLACK_MAX)
+                    slack = min(2 * slack, WATCH_SLACK_MAX)
                 elif reply_timeout is None:
                     reply_timeout = TRANSACTION_TIMEOUT
             self.fail_over()
             # A long wait must not hide a wrong address.
-            left = (deadline if self._reached or not wait else min(deadline, reach_by)) - _clock.now()
+            left = (deadline if self.reached or not wait else min(deadline, reach_by)) - _clock.now()
             if left <= 0 or (uncertain is not None and effect is Effect.WRITE):
                 break
-            # Jitter keeps the clients of a failed server from reconnecting all at once.
-            if await self.scope.wait(min(random.uniform(pause / 2, pause), left)) is not None:
+            if await self.scope.wait(min(next(pauses), left)) is not None:
                 break
-            pause = min(2 * pause, _PAUSE_MAX, attempt / 2)
-        what = " ".join(decode(arg[:100]) for arg in command[:2]).encode("unicode_escape").decode()
         if uncertain is not None:
+            what = _describe(command)
             raise UncertainError(f"{what} may or may not take effect: {uncertain}") from uncertain.__cause__
         self.scope.check()
-        raise UnavailableError(f"{what} failed, and nothing was changed: {failure}") from failure.__cause__
+        raise unavailable(command, failure) from failure.__cause__
 
     async def release(self, *args: Arg, search: float, reply_timeout: float, new_options: Sequence[Arg] = ()) -> Any:
         """Run a command that ends a lock or a lease.
@@ -369,12 +384,12 @@ class Request:
             link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
             await self._call(server, link, commands, effect, timeout, patience, replies)
         except (BrokenError, ReplyError) as error:
-            self._reached = self._reached or isinstance(error, ReplyError) or server.replied > self._began
-            failure = _classify(address, error, self.dispatched)
+            self.reached = self.reached or isinstance(error, ReplyError) or server.replied > self._began
+            failure = classify(address, error, self.dispatched)
         except BaseException:  # the task was cancelled, or a signal handler has raised an exception
             self.unanswered = self.unanswered or self.dispatched
             raise
-        results = [_classify(address, reply, True) if isinstance(reply, ReplyError) else reply for reply in replies]
+        results = [classify(address, reply, True) if isinstance(reply, ReplyError) else reply for reply in replies]
         results += [failure] * (len(commands) - len(results))
         self.unanswered = self.unanswered or any(isinstance(result, UncertainError) for result in results)
         self.fresh = any(map(wants_new_connection, results))
@@ -413,14 +428,11 @@ class Request:
                     await self._ping(server, link, min(timeout, pool.probe_timeout))
                 if self.scope.error() is not None:
                     raise BrokenError("the request was interrupted")
-                self._reached = True
+                self.reached = True
                 self.dispatched = True
                 self.sent = _clock.now()
                 self.first_sent = min(self.first_sent, self.sent)
-                if patience is not None:
-                    await self._call_while_alive(link, commands, patience, replies)
-                else:
-                    await link.connection.call(commands, timeout, replies)
+                await self._exchange(link, commands, timeout, patience, replies)
             finally:
                 unwatch()
         except BaseException as error:
@@ -434,6 +446,15 @@ class Request:
             raise
         pool.replied(server, link)
         self._give_back(server, link, effect, replies)
+
+    async def _exchange(
+        self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
+    ) -> None:
+        """Send commands on a link that has passed its check, and read their replies."""
+        if patience is not None:
+            await self._call_while_alive(link, commands, patience, replies)
+        else:
+            await link.connection.call(commands, timeout, replies)
 
     def _give_back(self, server: Server, link: Link, effect: Effect, replies: list[Any]) -> None:
         pool = self.pool
@@ -552,7 +573,7 @@ class Session(Request):
         if not isinstance(replies[0], BrokenError | ReplyError):
             self.pool.replied(server, link)
             return replies[0]
-        failure = _classify(server.endpoint.address, replies[0], True)
+        failure = classify(server.endpoint.address, replies[0], True)
         interrupted = self._link is None or self.scope.error() is not None
         if is_transient(failure) and not interrupted:
             self.close()

@@ -5,23 +5,27 @@ ThreadRuntime block instead of suspending, so run_blocking completes such a coro
 thread, without an event loop.
 """
 
+import _thread
 import asyncio
 import contextlib
 import os
 import threading
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, Protocol, TypeVar, cast
 
 import redis
 import redis.asyncio
 
-from ._connection import AsyncConnection, Connection, Endpoint, ThreadConnection
+from ._connection import AsyncConnection, Connection, Endpoint, ThreadConnection, wake_waiter
 from ._resolver import Resolver
 
 T = TypeVar("T")
 
-# The longest single wait. A thread cannot wait for an arbitrary time.
+# The longest single wait.
 _WAIT_MAX = 3600.0
+# How often a waiting thread runs. Only then does it get an exception that no signal announces, as from interrupt_main.
+_THREAD_WAKE_INTERVAL = 3.0
 
 
 class Event(Protocol):
@@ -46,6 +50,12 @@ class Runtime(Protocol):
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """Run work in the background. Return False if no thread can start."""
+
+    def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
+        """Like spawn, for work that starts so often that a signal or a cancellation is likely to interrupt a start.
+
+        then is called after the work, even if the program cancels its task before it has begun.
+        """
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
         """Call a blocking function in a new thread. Return a wait for its end, or None if no thread can start.
@@ -72,8 +82,14 @@ def run_blocking(work: Awaitable[T]) -> T:
     raise RuntimeError("a blocking call was suspended")
 
 
-def _start_thread(function: Callable[[], object], then: Callable[[], object] = lambda: None) -> bool:
-    """Call function and then in a new thread. Return False if none can start, as at a limit on processes."""
+def _start_thread(
+    function: Callable[[], object], then: Callable[[], object] = lambda: None, *, atomic: bool = False
+) -> bool:
+    """Call function and then in a new thread. Return False if none can start, as at a limit on processes.
+
+    An exception of a signal handler in Thread.start can get lost or block the new thread forever. An atomic start
+    avoids that, but the module threading does not list its thread.
+    """
 
     def run() -> None:
         try:
@@ -82,21 +98,46 @@ def _start_thread(function: Callable[[], object], then: Callable[[], object] = l
             then()
 
     try:
-        threading.Thread(target=run, name="kahuna", daemon=True).start()
-    except (RuntimeError, MemoryError):
+        if atomic:
+            _thread.start_new_thread(run, ())
+        else:
+            threading.Thread(target=run, name="kahuna", daemon=True).start()
+    except MemoryError:
+        return False
+    except RuntimeError as error:
+        if "thread" not in str(error):  # a signal handler has raised it
+            raise
         return False
     return True
 
 
 class _ThreadEvent:
+    """An event whose set never blocks.
+
+    threading.Event has a mutex, which a waiter can hold while a signal handler runs or after it has raised.
+    """
+
     def __init__(self) -> None:
-        self._event = threading.Event()
+        self._set = False
+        self._waiters: dict[threading.Lock, bool] = {}
 
     def set(self) -> None:
-        self._event.set()
+        self._set = True
+        for waiter in self._waiters.copy():
+            if self._waiters.pop(waiter, False):  # pop is atomic
+                waiter.release()
 
     async def wait(self, timeout: float) -> bool:
-        return self._event.wait(min(timeout, _WAIT_MAX))
+        deadline = time.monotonic() + min(timeout, _WAIT_MAX)
+        waiter = threading.Lock()
+        waiter.acquire()
+        try:
+            self._waiters[waiter] = True
+            while not self._set and (left := deadline - time.monotonic()) > 0:
+                waiter.acquire(timeout=min(left, _THREAD_WAKE_INTERVAL))
+        finally:
+            self._waiters.pop(waiter, False)
+        return self._set
 
 
 class ThreadRuntime:
@@ -116,6 +157,9 @@ class ThreadRuntime:
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         return _start_thread(lambda: run_blocking(work()))
+
+    def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
+        return _start_thread(lambda: run_blocking(work()), then, atomic=True)
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
         ended = _ThreadEvent()
@@ -141,7 +185,7 @@ class _AsyncEvent:
     def set(self) -> None:
         self._set = True
         while self._waiters:
-            self._waiters.pop().set_result(None)
+            wake_waiter(self._waiters.pop())
 
     async def wait(self, timeout: float) -> bool:
         if not self._set:
@@ -196,6 +240,10 @@ class AsyncRuntime:
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         self._start(work())
+        return True
+
+    def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
+        self._start(work()).add_done_callback(lambda _: then())
         return True
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:

@@ -1,0 +1,127 @@
+"""The pages of one watch, which come from the multiplexer or from polling."""
+
+import copy
+import math
+import threading
+from typing import Any
+
+from . import _clock
+from ._lifetime import Lifetime
+from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
+from ._pool import Pool
+from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
+from .errors import UnavailableError, UncertainError
+
+_BLOCK = Wait("BLOCK", math.inf)
+# A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
+_SHARED_PREFIX_MAX = 64 << 10
+
+
+class WatchingPool(Pool):
+    """A pool that runs a multiplexer while any watch waits for a page."""
+
+    def _reset_tasks(self) -> None:
+        self._multiplexer: Multiplexer | None = None  # the last one that was started
+        self._watch_mutex = threading.RLock()  # guards that field, and is the mutex of each multiplexer
+
+    def after_fork(self) -> None:
+        inherited = self._multiplexer
+        super().after_fork()
+        if inherited is not None:
+            for request in inherited.requests.values():
+                request.done.set()
+
+    async def await_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
+        """Return the next page of a cursor. With fresh, a new multiplexer prefers a new connection."""
+        scope.check()
+        self.attach()
+        request = PageRequest(cursor, self.runtime.event())
+        multiplexer = None
+        unwatch = scope.on_end(lambda _: request.done.set())
+        try:
+            with self._watch_mutex:
+                multiplexer = self._choose_multiplexer(fresh)
+                multiplexer.add(request)
+                running = multiplexer is self._multiplexer
+                if not running and not self.runtime.spawn_atomically(multiplexer.serve, multiplexer.stop):
+                    raise MustPollError
+                # This comes last, so that an exception of a signal handler leaves no multiplexer without a thread.
+                self._multiplexer = multiplexer
+            while scope.error() is None and not await request.done.wait(math.inf):
+                pass
+        finally:
+            if multiplexer is not None:
+                multiplexer.cancel(request)
+            unwatch()
+        scope.check()
+        if isinstance(request.outcome, Exception):
+            raise copy.copy(request.outcome) from request.outcome.__cause__  # each watch gets its own traceback
+        return request.outcome
+
+    def _choose_multiplexer(self, fresh: bool) -> Multiplexer:
+        last = self._multiplexer
+        if last is not None and _clock.now() < last.poll_until:
+            raise MustPollError
+        if last is not None and last.scope.error() is None:
+            return last
+        multiplexer = Multiplexer(self, self._watch_mutex)
+        multiplexer.fresh = fresh
+        return multiplexer
+
+
+class Watch:
+    """Reads the pages of a query. Between two pages, it has no state in the multiplexer or the server.
+
+    An older cluster does not get the filters, so the caller must apply them too.
+    """
+
+    def __init__(
+        self, pool: WatchingPool, scope: Lifetime, prefix: str, since: int | None, meta: bool, filters: list[bytes]
+    ) -> None:
+        self._pool = pool
+        self._scope = scope
+        self._prefix = encode(prefix)
+        self._options = [b"META"] * meta
+        self._filters = filters
+        position = None if since is None else encode(since)
+        self._cursor = Cursor([self._prefix, *self._options, *filters], position, _clock.now(), pool.timeout)
+        self._poller: Request | None = None  # exists while the watch polls
+
+    async def next_page(self) -> list[Any]:
+        """Return the next entries of the change feed, which may be none."""
+        pauses = backoff()
+        fresh = False
+        while len(self._prefix) <= _SHARED_PREFIX_MAX:
+            try:
+                page = await self._pool.await_page(self._cursor, self._scope, fresh)
+            except MustPollError:
+                break
+            except (UnavailableError, UncertainError) as failure:
+                if _clock.now() >= self._cursor.deadline:
+                    raise unavailable(self._poll_command(), failure) from failure.__cause__
+                fresh = wants_new_connection(failure)
+            else:
+                self._poller = None
+                return page
+            await self._scope.wait(min(next(pauses), self._cursor.deadline - _clock.now()))
+        return await self._poll()
+
+    def _poll_command(self) -> list[bytes]:
+        if self._cursor.position is None:
+            return [b"TIMESTAMP"]
+        return [b"KCHANGES", self._prefix, b"SINCE", self._cursor.position, *self._options]
+
+    async def _poll(self) -> list[Any]:
+        """Wait for a page for one slice, on a connection of its own."""
+        cursor = self._cursor
+        self._poller = self._poller or Request(self._pool, self._scope)
+        self._poller.reached = cursor.reached
+        if cursor.position is None:
+            cursor.position = encode(await self._poller.run(Effect.READ, *self._poll_command()))
+        page: list[Any]
+        position, page = await self._poller.run(
+            Effect.READ, *self._poll_command(), deadline=math.inf, wait=_BLOCK, new_options=self._filters
+        )
+        cursor.position = encode(position)
+        cursor.reached = True
+        return page
