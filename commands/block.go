@@ -47,6 +47,10 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 	offset := x.w.Len()
 	sb.s.tracking.remember(r)
 	wait, err := r.Block(x.ctx, sb.s.NewCall(x.w), received)
+	if wait != nil && wait.EndsOnInput && x.followed {
+		err = wait.Finish(x.ctx, sb.s.NewCall(x.w), op.Outcome{})
+		wait = nil
+	}
 	sb.s.AdvanceReplicaSession()
 	if wait == nil {
 		sb.s.complete(x, &r, offset, err)
@@ -61,6 +65,9 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 		sb.s.complete(x, &r, offset, err)
 		sb.s.tracking.confirmBlocked(r.Row, x.args)
 	}})
+	if b := sb.suspended; wait.EndsOnInput && sb.s.Conn.OnInput != nil {
+		sb.s.Conn.OnInput(func() { b.ctx.end(context.DeadlineExceeded, nil) })
+	}
 }
 
 // suspend suspends the session for at most d. begin is as in command.Wait. The caller sets b.write,

@@ -194,10 +194,10 @@ var timestamps = regexp.MustCompile(`:\d{10,}`)
 // unnotifiedFeed is a feed whose notifications do not arrive.
 type unnotifiedFeed struct{ fakeFeed }
 
-func (f unnotifiedFeed) AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome)) {
+func (f unnotifiedFeed) AwaitChanges(ctx context.Context, o *op.Changes, _ func(op.Timestamp), done func(op.Outcome)) {
 	nothing := *o
 	nothing.Prefix = []byte("nothing")
-	f.fakeFeed.AwaitChanges(ctx, &nothing, func(out op.Outcome) {
+	f.fakeFeed.AwaitChanges(ctx, &nothing, nil, func(out op.Outcome) {
 		out.TS, out.Found = o.Since, true
 		done(out)
 	})

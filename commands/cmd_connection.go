@@ -149,6 +149,7 @@ func directReset(s *Session, x *execution) {
 	s.txn.discardMulti()
 	s.txn.rollback()
 	s.pubsub.unsubscribeAll()
+	s.Watches.Close()
 	s.leaveMonitor()
 	s.tracking.disable()
 	s.replyMode, s.Replicas = nil, nil

@@ -61,7 +61,7 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 
 func (f fakeFeed) HasRead(op.Timestamp) bool { return f.fake.feedHasRead }
 
-func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome)) {
+func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, _ func(op.Timestamp), done func(op.Outcome)) {
 	go func() { done(f.await(ctx, o)) }()
 }
 

@@ -33,9 +33,10 @@ func (h host) Caller() op.Caller {
 	return op.Caller{User: []byte(h.s.auth.userName()), Admin: h.s.auth.mayRun("backup|to")}
 }
 
-func (h host) Reauthorize() error {
-	line := &h.s.txn.command
-	if denied := h.s.auth.authorize(line.row, line.args); denied != "" {
+func (h host) Reauthorize() error { return h.Authorize(h.s.txn.command.row, h.s.txn.command.args) }
+
+func (h host) Authorize(row *command.Row, args [][]byte) error {
+	if denied := h.s.auth.authorize(row, args); denied != "" {
 		return resp.Error(denied)
 	}
 	return nil

@@ -87,6 +87,7 @@ func (s *Session) Serve(ctx context.Context, cmds []Request, w *resp.Writer) boo
 func (s *Session) serve(x *execution, cmds []Request) bool {
 	x.ctx = s.Work.Context(x.ctx)
 	s.Work.BeginBatch()
+	s.Watches.ForgetPresent()
 	s.admission.beginBatch(x)
 	defer s.admission.endBatch()
 	defer s.endPipeline()
@@ -126,6 +127,7 @@ func (s *Session) Close() {
 	s.txn.rollback()
 	s.pipeline.end()
 	s.pubsub.unsubscribeAll()
+	s.Watches.Close()
 	s.leaveMonitor()
 	s.tracking.disable()
 	if s.Leases != nil {
@@ -212,6 +214,9 @@ func (s *Session) dispatch(x *execution) {
 // the interactive transaction or the batch.
 func (s *Session) execute(x *execution, row *command.Row) {
 	s.txn.command = commandLine{row, x.args, s.database()}
+	if !row.IsWatch() {
+		s.Watches.ForgetPresent()
+	}
 	if row.Direct != nil && s.batchDirect(x, row) {
 		return
 	}

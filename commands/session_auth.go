@@ -49,7 +49,7 @@ func deniedText(user *acl.User, row *command.Row, why acl.Verdict, arg []byte, n
 	prefix := "User " + command.OneLine(user.Name()) + " has no permissions to "
 	switch {
 	case why == acl.ByCommand:
-		return prefix + "run the '" + row.FullName() + "' command"
+		return prefix + "run the '" + row.ACLName() + "' command"
 	case why == acl.ByKey && names:
 		return prefix + "access the '" + command.OneLine(string(arg)) + "' key"
 	case why == acl.ByChannel && names:
@@ -199,7 +199,7 @@ func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 }
 
 func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *command.Row, arg []byte) {
-	d := auth.Denial{Context: context, User: a.userName(), Object: row.FullName()}
+	d := auth.Denial{Context: context, User: a.userName(), Object: row.ACLName()}
 	d.Reason = [...]string{acl.ByCommand: "command", acl.ByKey: "key", acl.ByChannel: "channel"}[why]
 	if why != acl.ByCommand {
 		d.Object = string(arg[:min(len(arg), a.s.h.Limits.NameBytes)])

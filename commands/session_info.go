@@ -59,14 +59,19 @@ func (ci *clientInfo) line() string {
 	if flags += ci.s.tracking.flags(); flags == "" {
 		flags = "N"
 	}
+	// Only a connection with a watch set has this field, because go-redis rejects a CLIENT INFO with an unknown one.
+	feedWatches := ""
+	if set := ci.s.Watches.Set.Load(); set != nil {
+		feedWatches = fmt.Sprint(" kwatch=", set.Len())
+	}
 	return fmt.Sprintf(
 		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d "+
 			"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r "+
-			"cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s\n",
+			"cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s%s\n",
 		ci.s.Conn.ID, ci.s.Conn.Remote, ci.s.Conn.Local, name, int64(now.Sub(ci.since).Seconds()),
 		max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
 		flags, ci.db.Load(), sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
-		max(ci.proto.Load(), 2), libName, libVer)
+		max(ci.proto.Load(), 2), libName, libVer, feedWatches)
 }
 
 // kind returns the client type.

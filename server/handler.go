@@ -93,6 +93,11 @@ type ConnInfo struct {
 	// that arrives meanwhile is buffered, up to Config.MaxRequestBytes and while half of
 	// Config.InputBytesMax is free. Beyond that, the server may not notice a disconnect.
 	Suspend func(interrupt func(cause error)) (resume func())
+	// OnInput may directly follow Suspend. The server then calls f once the client has sent anything after the
+	// current batch. f must not block. Such a connection keeps its goroutine.
+	OnInput func(f func())
+	// OutputLimit is Server.OutputBufferBytes.
+	OutputLimit func() int64
 	// Gone reports whether the connection has ended or the client has closed its sending half. On
 	// Linux it asks the socket, so it also works while nothing reads from the connection. Any
 	// goroutine may call it.

@@ -19,6 +19,7 @@ var longAgo = time.Unix(1, 0)
 // before it, and that data arrives only as fast as it is read.
 type suspension struct {
 	interrupt func(cause error)
+	onInput   func() // the argument of ConnInfo.OnInput, or nil
 	state     atomic.Int32
 	resumed   chan struct{}
 }
@@ -58,6 +59,9 @@ func (c *conn) suspend(interrupt func(cause error)) (resume func()) {
 	}
 }
 
+// notifyOfInput implements ConnInfo.OnInput.
+func (c *conn) notifyOfInput(f func()) { c.suspension.Load().onInput = f }
+
 // gone implements ConnInfo.Gone.
 func (c *conn) gone() bool {
 	return c.ctx.Err() != nil || c.socket != nil && hungUp(c.socket)
@@ -80,7 +84,8 @@ func (c *conn) park(p *suspension) bool {
 	c.releaseBatch()
 	c.scanner.releaseIdle()
 	c.batch.cmds = nil
-	if h := c.srv.pollerFor(c); h != nil && h.watch(c.socket, c.id) {
+	// The poller does not see input that the scanner or TLS has buffered.
+	if h := c.srv.pollerFor(c); p.onInput == nil && h != nil && h.watch(c.socket, c.id) {
 		if p.state.CompareAndSwap(suspended, parked) {
 			return false
 		}
@@ -128,7 +133,14 @@ func (c *conn) resume() (keep bool) {
 // readAhead fills the input buffer until the session resumes, the buffer limit is reached or the
 // client disconnects.
 func (c *conn) readAhead(p *suspension) {
-	for c.roomAhead() && p.state.Load() == reading {
+	for p.state.Load() == reading {
+		if p.onInput != nil && c.scanner.start < c.scanner.end {
+			p.onInput()
+			return
+		}
+		if p.onInput == nil && !c.roomAhead() {
+			return
+		}
 		n, full, err := c.scanner.fill(&c.source)
 		if n > 0 {
 			c.arrived(n, full)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 
 	"kahuna/internal/redis/acl"
@@ -23,6 +24,7 @@ type Access struct {
 	span   int              // from rangeCommands
 	exact  *readOptions     // from exactOptions, or nil
 	use    channelUse       // from channelUses; first is 0 if there are no channels
+	query  *Row             // for KWATCH ADD, the row of KCHANGES
 }
 
 // channelUse gives the argument positions of a command's channels. A last of -1 means all remaining
@@ -65,14 +67,26 @@ var readingOptions = map[string]*readOptions{
 
 // Catalog builds the ACL catalog and fills in the access field of every row.
 func (t *Table) Catalog() *acl.Catalog {
-	list := make([]acl.Command, len(t.Rows))
-	for i, row := range t.Rows {
-		list[i] = row.aclCommand()
+	var list []acl.Command
+	for _, row := range t.Rows {
+		if row.IsWatch() {
+			row.FindSub([]byte("add")).ACL.query = t.byName["kchanges"]
+			continue
+		}
+		list = append(list, row.aclCommand())
 	}
 	c := acl.NewCatalog(categories, list)
 	t.Each(func(row *Row) { row.prepare(c) })
 	return c
 }
+
+// IsWatch reports whether the row is KWATCH or one of its subcommands. ACL rules cannot name them: KWATCH ADD needs
+// the permissions of KCHANGES, and the others need none. Existing rules thus allow and forbid the same reads as
+// before, and a release without KWATCH can load all users.
+func (c *Row) IsWatch() bool { return c.Name == "kwatch" || c.Parent == "kwatch" }
+
+// ACLName returns the name by which ACL rules allow the command.
+func (c *Row) ACLName() string { return cmp.Or(c.ACL.query, c).FullName() }
 
 func (c *Row) aclCommand() acl.Command {
 	r := acl.Command{Name: c.Name}
@@ -114,7 +128,15 @@ func permission(words string) (need acl.Permission) {
 
 // ACLRequest builds the ACL request for a command line. It uses names as a buffer for the keys.
 func (c *Row) ACLRequest(args [][]byte, names []acl.Key) acl.Request {
-	r := acl.Request{Command: c.ACL.Number, Always: c.ACL.Always, Keys: c.aclKeys(args, names[:0])}
+	if c.ACL.query != nil {
+		const tagAt = 2 // The query follows the tag as it follows the name of KCHANGES.
+		r := c.ACL.query.ACLRequest(args[tagAt:], names)
+		for i := range r.Keys {
+			r.Keys[i].At += tagAt
+		}
+		return r
+	}
+	r := acl.Request{Command: c.ACL.Number, Always: c.ACL.Always || c.IsWatch(), Keys: c.aclKeys(args, names[:0])}
 	if len(args) > 1 {
 		r.First = args[1]
 	}

@@ -68,10 +68,21 @@ func (e *Env) ResolveAsOf(ctx context.Context, a AsOfTime) (op.Timestamp, error)
 	if err != nil {
 		return 0, err
 	}
-	if a.offsetMilli < -int64(op.MaxTimestamp) {
-		return 1, nil
+	return a.Resolve(now), nil
+}
+
+// Absolute returns the timestamp of a, or 0 if a is relative or not set.
+func (a AsOfTime) Absolute() op.Timestamp { return a.at }
+
+// Resolve is ResolveAsOf for a caller that has a current timestamp.
+func (a AsOfTime) Resolve(now op.Timestamp) op.Timestamp {
+	switch {
+	case a.offsetMilli == 0:
+		return a.at
+	case a.offsetMilli < -int64(op.MaxTimestamp):
+		return 1
 	}
-	return max(now.Add(a.offsetMilli), 1), nil
+	return max(now.Add(a.offsetMilli), 1)
 }
 
 // Explain rewrites an error that is about the time, so that it quotes what the client typed.

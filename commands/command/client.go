@@ -38,6 +38,8 @@ type Env struct {
 	Config  func() []Setting // the settings of CONFIG GET
 	// ClockAhead is tso.Service.Ahead. It is nil if cluster time is never ahead of Now.
 	ClockAhead func() (ahead time.Duration, wall time.Time)
+	// WatchCount is the number of watches in the watch sets of all connections.
+	WatchCount atomic.Int64
 }
 
 // Client is a connection as its commands see it. Only the connection's goroutine uses it.
@@ -49,6 +51,7 @@ type Client struct {
 	Work   Work
 	// Written is nil unless the client uses CLIENT TRACKING.
 	Written *Written
+	Watches Watches
 
 	Replicas *router.ReplicaSession // non-nil after READONLY on the cluster port
 	Leases   *lessor.Connection     // non-nil after LEASE ... CONNECTION
@@ -63,6 +66,8 @@ type Host interface {
 	Caller() op.Caller
 	// Reauthorize returns an error if the user may no longer run the current command.
 	Reauthorize() error
+	// Authorize returns an error if the user may not run a command line.
+	Authorize(row *Row, args [][]byte) error
 	// Queuing reports whether the session is inside MULTI.
 	Queuing() bool
 	// Tracking reports whether CLIENT TRACKING is on.
@@ -114,6 +119,10 @@ type Conn struct {
 	// Session.Resume after resume has been called. The server calls interrupt if the client
 	// disconnects. If Suspend is nil, the command waits inside Serve.
 	Suspend func(interrupt func(cause error)) (resume func())
+	// OnInput, if not nil, may follow Suspend. The server then calls f once the client has sent more.
+	OnInput func(f func())
+	// OutputLimit, if not nil, returns the size of unsent replies above which the server closes the connection.
+	OutputLimit func() int64
 	// Gone, if not nil, reports whether the client has disconnected. Any goroutine may call it.
 	Gone func() bool
 	// Reset, if not nil, reports whether the client has reset the connection, and so receives no more replies.

@@ -29,6 +29,9 @@ func (c *Row) IsContainer() bool { return len(c.Sub) > 0 && c.Arity < -1 }
 
 // categories returns the ACL categories with their @ prefix, in Redis's order.
 func (c *Row) categories() []string {
+	if c.IsWatch() {
+		return nil
+	}
 	if c.IsContainer() {
 		return []string{"@slow"} // as in Redis: category rules apply to the subcommands
 	}

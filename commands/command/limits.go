@@ -9,6 +9,7 @@ type Limits struct {
 	QueuedCommands int   // commands in one MULTI
 	QueuedBytes    int   // memory of the arguments in one MULTI
 	Watches        int   // keys per session in WATCH or BLPOP
+	FeedWatches    int   // watches per session in KWATCH
 	Subscriptions  int   // subscriptions of all kinds per session
 	TrackedKeys    int   // keys in the node's tracking table
 	ReplyBytes     int   // size of a reply with many values (MGET, KEYS, EXEC)
@@ -34,6 +35,7 @@ func (l Limits) WithDefaults() Limits {
 	orDefault(&l.QueuedBytes, 64<<20)
 	orDefault(&l.TransactionBytes, 64<<20)
 	orDefault(&l.Watches, 4096)
+	orDefault(&l.FeedWatches, 100_000)
 	orDefault(&l.Subscriptions, 10_000)
 	orDefault(&l.TrackedKeys, 1_000_000)
 	orDefault(&l.ReplyBytes, 256<<20)

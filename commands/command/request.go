@@ -52,6 +52,8 @@ type Wait struct {
 	// Grants marks a wait whose success has an effect. CLIENT UNBLOCK ends it like its deadline, so
 	// that a grant in flight is returned.
 	Grants bool
+	// EndsOnInput makes the next command of the connection end the wait like its deadline.
+	EndsOnInput bool
 	// Begin must arrange for done to be called exactly once, from any goroutine. ctx ends with
 	// DeadlineExceeded after the timeout. It ends with Canceled when the client disconnects, the
 	// server stops, or CLIENT UNBLOCK names the session.

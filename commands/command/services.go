@@ -38,7 +38,8 @@ type Feed interface {
 	// AwaitChanges returns immediately and calls done exactly once, from any goroutine, with the
 	// next changes. If the deadline of ctx passes, the outcome has no changes, and has Found set if it may
 	// lack some that preceded the call. If ctx is cancelled, it has router.ErrTryAgain.
-	AwaitChanges(ctx context.Context, o *op.Changes, done func(op.Outcome))
+	// See watch.Service for progress, which may be nil.
+	AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
 }
 
 // KeyWaits runs the commands that block on keys. See wait.Service.

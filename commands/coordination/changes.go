@@ -41,6 +41,10 @@ type changesRequest struct {
 const metaPageBytes = command.PageBytesMax / 4
 
 func parseKChanges(p *command.Parser) command.Request {
+	return command.Request{Block: parseChangesRequest(p).run}
+}
+
+func parseChangesRequest(p *command.Parser) *changesRequest {
 	w := &changesRequest{query: op.Changes{Space: op.SpaceKey, Prefix: p.Prefix(), Limit: pageItems, MaxBytes: command.PageBytesMax}}
 	block, count := false, false
 	for p.More() {
@@ -63,7 +67,7 @@ func parseKChanges(p *command.Parser) command.Request {
 			p.Fail(command.ErrSyntax)
 		}
 	}
-	return command.Request{Block: w.run}
+	return w
 }
 
 // takeBlockTime consumes the argument of BLOCK. Zero means the maximum, as for XREAD.
@@ -92,7 +96,7 @@ func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) 
 		}
 		w.query.Since = out.TS
 	}
-	begin := func(ctx context.Context, done func(op.Outcome)) { feed.AwaitChanges(ctx, &w.query, done) }
+	begin := func(ctx context.Context, done func(op.Outcome)) { feed.AwaitChanges(ctx, &w.query, nil, done) }
 	return &command.Wait{Timeout: w.block, Begin: begin, Finish: w.finish}, nil
 }
 
@@ -130,29 +134,34 @@ func (w *changesRequest) readAfterWait(ctx context.Context, feed command.Feed, w
 }
 
 func (w *changesRequest) reply(to *resp.Writer, out *op.Outcome) error {
-	since := w.since
-	if !since.Given {
-		since.Typed = fmt.Sprint("SINCE ", w.query.Since)
-	}
-	if err := changesError(out, since); err != nil {
+	if err := changesError(out, w.since, w.query.Since); err != nil {
 		return err
 	}
 	to.Array(2)
-	to.Uint(uint64(out.TS))
-	to.Array(len(out.Items))
+	return writeChanges(to, w.query.Space, w.query.Meta, &out.Result)
+}
+
+// writeChanges writes two elements: the position of a page, and its changes.
+func writeChanges(to *resp.Writer, space op.Space, meta bool, page *op.Result) error {
+	to.Uint(uint64(page.TS))
+	to.Array(len(page.Items))
 	write := writeChange
-	if w.query.Meta {
+	if meta {
 		write = writeChangeMap
 	}
-	for i := range out.Items {
-		if err := write(to, w.query.Space, &out.Items[i]); err != nil {
+	for i := range page.Items {
+		if err := write(to, space, &page.Items[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func changesError(out *op.Outcome, since command.AsOfTime) error {
+// changesError returns the error of a read from a position. It quotes since if the client has given that.
+func changesError(out *op.Outcome, since command.AsOfTime, position op.Timestamp) error {
+	if !since.Given {
+		since.Typed = fmt.Sprint("SINCE ", position)
+	}
 	switch {
 	case out.Err != nil:
 		return since.Explain(out.Err)

@@ -10,5 +10,5 @@ import (
 
 // Rows returns the rows of the package's commands.
 func Rows() []command.Row {
-	return slices.Concat(lockRows(), leaseRows(), keyRows(), changeRows(), sequenceRows(), snapshotRows())
+	return slices.Concat(lockRows(), leaseRows(), keyRows(), changeRows(), watchRows(), sequenceRows(), snapshotRows())
 }

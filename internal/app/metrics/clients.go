@@ -18,6 +18,7 @@ func (c *Collector) clientMetrics(e *scrape) {
 	e.gauge("connections", "Client connections.", float64(s.Connections))
 	e.counter("connections_total", "Client connections accepted.", float64(s.ConnectionsTotal))
 	e.counter("connections_rejected_total", "Client connections rejected.", float64(s.Rejected))
+	e.gauge("watches", "Watches that clients have added with KWATCH on this node.", float64(c.Handler.WatchCount.Load()))
 	e.counter("commands_total", "Commands received.", float64(s.Commands))
 	e.counter("protocol_errors_total", "Connections closed for malformed input.", float64(s.ProtocolErrors))
 	e.counter("panics_total", "Connections closed because of a panic in the server.", float64(s.Panics))

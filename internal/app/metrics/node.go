@@ -42,7 +42,7 @@ func (c *Collector) partitionMetrics(e *scrape, s *node.Stats) {
 	e.gauge("locks_held", "Held locks in the partitions that this node leads.", float64(s.LocksHeld))
 	e.gauge("leases", "Leases of LEASE GRANT in the partitions that this node leads.", float64(s.Leases))
 	e.gauge("keys", "Keys of all databases in the partitions that this node leads.", float64(s.Keys))
-	e.gauge("change_readers", "Clients blocked in KCHANGES on this node.", float64(s.Watchers))
+	e.gauge("change_readers", "Clients blocked in KCHANGES, and watches that wait for a change, on this node.", float64(s.Watchers))
 	e.counter("change_pages_recent_total", "Always 0. Kept for compatibility.", 0)
 	e.counter("change_pages_walked_total", "KCHANGES pages served.", float64(s.ChangePages))
 }

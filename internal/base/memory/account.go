@@ -1,6 +1,9 @@
 package memory
 
-import "context"
+import (
+	"context"
+	"math"
+)
 
 // Use is a purpose for which a connection holds memory.
 type Use int
@@ -35,6 +38,22 @@ func (p *Pool) NewAccount() *Account {
 		return nil
 	}
 	return &Account{pool: p}
+}
+
+// NewSibling returns another empty account of the same pool.
+func (a *Account) NewSibling() *Account {
+	if a == nil {
+		return nil
+	}
+	return a.pool.NewAccount()
+}
+
+// PoolBytes returns the limit of all accounts together.
+func (a *Account) PoolBytes() int64 {
+	if a == nil {
+		return math.MaxInt64
+	}
+	return a.pool.cfg.Bytes
 }
 
 // Held returns the bytes held for a use.

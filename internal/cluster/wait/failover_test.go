@@ -142,7 +142,7 @@ func TestWaitsWithoutQuorumFail(t *testing.T) {
 			for i, n := range c.Nodes {
 				locks = append(locks, awaitLock(t.Context(), c, i, l.ask(fmt.Sprint(round, i))))
 				if round == 0 {
-					n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Since: since, Limit: 1, MaxBytes: 1},
+					n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Since: since, Limit: 1, MaxBytes: 1}, nil,
 						func(out op.Outcome) { feeds <- out })
 				}
 			}

@@ -28,7 +28,7 @@ func TestDelayOfAWatcher(t *testing.T) {
 						var page op.Outcome
 						received := make(chan time.Time, 1)
 						query := &op.Changes{Space: op.SpaceKey, Prefix: []byte("key"), Since: since, Limit: 10, Exact: c.exact}
-						n.Watch().AwaitChanges(t.Context(), query, func(out op.Outcome) {
+						n.Watch().AwaitChanges(t.Context(), query, nil, func(out op.Outcome) {
 							page = out
 							received <- time.Now()
 						})

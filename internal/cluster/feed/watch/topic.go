@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sort"
 	"time"
@@ -60,6 +61,9 @@ type watcher struct {
 	since op.Timestamp // The watcher has seen all changes up to this timestamp.
 	state watcherState
 	then  func(op.Outcome)
+
+	progress func(op.Timestamp) // May be nil.
+	reported op.Timestamp       // The last argument of progress, or 0.
 }
 
 // watcherState says whether a watcher can rely on notifications.
@@ -95,7 +99,7 @@ type topic struct {
 	at         op.Timestamp // The topic has had pages up to this timestamp.
 	quietSince op.Timestamp
 	changedAt  op.Timestamp // The latest change of which the topic was notified.
-	pushed     notification // The notification with the latest page. Its page is nil before the first.
+	pushed     notification // The notification with the latest page. Its page is nil unless a watcher may need it.
 	watchers   map[*watcher]struct{}
 	delayed    *time.Timer // Asks for the next round. It is nil unless a watcher has begun to wait for that.
 }
@@ -140,12 +144,31 @@ func (t *topic) notify(n notification) {
 // dispatch offers the pushed page to the watchers that may take it, and asks for a round if a watcher
 // needs one. The caller holds the service's mutex.
 func (t *topic) dispatch() {
+	oldest := op.MaxTimestamp
 	for w := range t.watchers {
 		if t.pushed.page != nil && w.state == confirmed && w.since >= t.pushed.since {
 			t.offer(w, t.pushed.page)
 		}
-		t.skipQuiet(w)
-		t.requestRead(w)
+		if t.has(w) {
+			t.skipQuiet(w)
+			t.reportProgress(w)
+			t.requestRead(w)
+			oldest = min(oldest, w.since)
+		}
+	}
+	if t.pushed.page != nil && t.pushed.page.TS <= oldest { // A later watcher begins with a read that covers the page.
+		t.pushed = notification{}
+	}
+}
+
+// reportProgress tells a confirmed watcher its position if that is due. The caller holds the service's mutex.
+func (t *topic) reportProgress(w *watcher) {
+	if w.progress == nil || w.state != confirmed {
+		return
+	}
+	if w.reported == 0 || w.since >= w.reported.Add(t.s.refresh.Milliseconds()/2) {
+		w.reported = w.since
+		w.progress(w.since)
 	}
 }
 
@@ -187,7 +210,7 @@ func (t *topic) run() {
 	t.s.local.addQuery(watchedQuery{id, t.query, t.began})
 	defer t.s.local.remove(id)
 	for {
-		t.read()
+		t.readInTurn()
 		select {
 		case <-t.wake:
 		case <-time.After(t.timeout()):
@@ -208,7 +231,7 @@ func (t *topic) timeout() time.Duration {
 	defer t.s.mu.Unlock()
 	switch {
 	case len(t.watchers) > 0:
-		return t.s.refresh
+		return t.s.refresh + rand.N(t.s.refresh/2) // Topics that began together do not read together.
 	case len(t.s.topics) > lingerTopicsMax:
 		return 0
 	}

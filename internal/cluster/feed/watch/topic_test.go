@@ -79,7 +79,7 @@ func withTopic(t *testing.T, test func(f *scriptedFeed)) {
 // watch starts a watcher. The result holds its page, as the changes and the next position, once it has one.
 func (f *scriptedFeed) watch(since op.Timestamp) *string {
 	page := new(string)
-	f.g.s.AwaitChanges(f.t.Context(), &op.Changes{Since: start + since}, func(out op.Outcome) {
+	f.g.s.AwaitChanges(f.t.Context(), &op.Changes{Since: start + since}, nil, func(out op.Outcome) {
 		for _, it := range out.Items {
 			*page += fmt.Sprint(it.TS-start, " ")
 		}
@@ -290,7 +290,7 @@ func TestWatcherIsAnsweredOnce(t *testing.T) {
 	withTopic(t, func(f *scriptedFeed) {
 		ctx, cancel := context.WithCancel(f.t.Context())
 		answers := 0
-		f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(op.Outcome) { answers++ })
+		f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, nil, func(op.Outcome) { answers++ })
 		f.wantRead(0)
 		f.answer(20, false, 10)
 		cancel()
@@ -366,7 +366,7 @@ func TestTimeoutSaysWhetherChangesMayBeMissing(t *testing.T) {
 			ctx, cancel := context.WithTimeout(f.t.Context(), time.Second)
 			defer cancel()
 			got := make(chan op.Outcome, 1)
-			f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, func(out op.Outcome) { got <- out })
+			f.g.s.AwaitChanges(ctx, &op.Changes{Since: start}, nil, func(out op.Outcome) { got <- out })
 			f.wantRead(0)
 			if isConfirmed {
 				f.answer(5, false)

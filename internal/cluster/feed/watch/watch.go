@@ -1,4 +1,4 @@
-// Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK.
+// Package watch implements blocking reads of the change feed, for KCHANGES ... BLOCK and KWATCH.
 //
 // Watchers with the same query share a topic. A topic registers in a session at every node, its own
 // included, because each node reports only the changes of the partitions that it leads.
@@ -52,9 +52,10 @@ type Service struct {
 	index  *prefixIndex
 	client *client
 	server *server
+	turns  turns
 	local  *session // The session of this node's own topics.
-	// refresh is how often a topic reads without a notification, so that the safe point does not
-	// overtake its position.
+	// refresh is the least time after which a topic reads without a notification, so that the safe point
+	// does not overtake its position.
 	refresh time.Duration
 
 	ctx     context.Context
@@ -76,7 +77,8 @@ func New(self string, deps Deps) *Service {
 	s := &Service{
 		router:  deps.Router,
 		index:   newPrefixIndex(),
-		refresh: max(deps.HistoryRetention/4, time.Second),
+		refresh: max(deps.HistoryRetention/10, time.Second),
+		turns:   newTurns(),
 		topics:  map[query]*topic{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -157,9 +159,12 @@ func (s *Service) HasRead(position op.Timestamp) bool {
 // The outcome is router.ErrTryAgain if ctx is cancelled. A leader
 // change does not end the wait, but the request timeout without a leader ends it with
 // router.ErrClusterDown.
-func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.Outcome)) {
+//
+// progress, unless it is nil, gets a position up to which there is no change: when a read has first shown that,
+// and again before the safe point comes near. It must not block, and is not called after then.
+func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
 	q := queryOf(o)
-	w := &watcher{since: o.Since, then: then}
+	w := &watcher{since: o.Since, progress: progress, then: then}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
@@ -178,7 +183,7 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.
 		s.running.Go(t.run)
 	case !t.admits(w.since):
 		read := *o
-		s.running.Go(func() { s.catchUp(ctx, read, then) })
+		s.running.Go(func() { s.catchUp(ctx, read, progress, then) })
 		return
 	}
 	t.join(w)
@@ -186,7 +191,7 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, then func(op.
 }
 
 // catchUp reads for a watcher that is far behind its topic, and joins again if there are no changes.
-func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcome)) {
+func (s *Service) catchUp(ctx context.Context, o op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
 	reads, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -203,7 +208,7 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, then func(op.Outcom
 		then(out)
 	default:
 		o.Since = out.TS
-		s.AwaitChanges(ctx, &o, then)
+		s.AwaitChanges(ctx, &o, progress, then)
 	}
 }
 

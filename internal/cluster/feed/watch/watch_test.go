@@ -432,7 +432,7 @@ func testWatchersReceiveHistory(t *testing.T, partitions int) {
 // awaited is a blocking AwaitChanges.
 func awaited(ctx context.Context, n *node.Node, o *op.Changes) op.Outcome {
 	got := make(chan op.Outcome, 1)
-	n.Watch().AwaitChanges(ctx, o, func(out op.Outcome) { got <- out })
+	n.Watch().AwaitChanges(ctx, o, nil, func(out op.Outcome) { got <- out })
 	return <-got
 }
 
@@ -594,7 +594,7 @@ func TestWaitingForOneSlot(t *testing.T) {
 		slot := op.Slot([]byte(key))
 		got := make(chan op.Outcome, 1)
 		n.Watch().AwaitChanges(t.Context(), &op.Changes{Space: op.SpaceKey, Prefix: []byte(key), Since: clustertest.Now(t, n), Limit: 1,
-			From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}}, func(out op.Outcome) { got <- out })
+			From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}}, nil, func(out op.Outcome) { got <- out })
 		time.Sleep(time.Second)
 		left := n.Replica(1).Machine().State()
 		if _, err := n.Replica(2).Freeze(t.Context(), &op.Freeze{By: 1, Left: left.Epoch, From: left.To, Epoch: 1}); err != nil || !n.Replica(2).Frozen() {

@@ -1,0 +1,367 @@
+// Package watchset holds the watches of one connection, for KWATCH.
+//
+// A watch is one call of watch.Service.AwaitChanges, and ends when the client takes its page. The set holds pages
+// only within a budget. It drops any other page, and reads it again once the client has made room. That loses
+// nothing, because the watch keeps its position.
+package watchset
+
+import (
+	"container/list"
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+)
+
+const (
+	// heldBytesMax is the size of the held pages at which a set accepts no further page.
+	heldBytesMax = 4 << 20
+	// holdTime is how long a set holds pages for a client that takes none.
+	holdTime = 3 * time.Second
+	// entryBytes approximates the memory of a change or an event, apart from its names and values.
+	entryBytes = 160
+)
+
+// Feed is implemented by watch.Service.
+type Feed interface {
+	AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
+}
+
+// Event reports on a watch. An error or a page with changes ends the watch, and an empty page only advances it.
+type Event[R any] struct {
+	Tag     string
+	Request R
+	// Position is the timestamp up to which the watch had no change.
+	Position op.Timestamp
+	Outcome  op.Outcome
+}
+
+// watch is an element of a Set. Its state is the list that contains it:
+//
+//	list           event                           next list
+//	queued         the window admits its read      none
+//	none           its position advances           advanced
+//	advanced       Take                            none
+//	none/advanced  its outcome arrives             ended, or queued if the page is dropped
+//	ended          holdTime passes without a Take  queued, if it has a page
+//	ended          Take                            it leaves the set
+type watch[R any] struct {
+	tag     string
+	request R
+	query   op.Changes
+	list    *list.List
+	element *list.Element
+	cancel  context.CancelFunc // Ends the call of AwaitChanges. It is nil without one.
+	slot    slot               // Its place in the window, until the first answer to that call.
+	outcome *op.Outcome        // Set while the watch is in ended.
+	bytes   int                // The size of the page in outcome.
+}
+
+func (w *watch[R]) moveTo(l *list.List) {
+	if w.list != nil {
+		w.list.Remove(w.element)
+	}
+	w.list, w.element = l, nil
+	if l != nil {
+		w.element = l.PushBack(w)
+	}
+}
+
+// Set is the watches of one connection. R is what the caller keeps with each. A Set is safe for concurrent use.
+type Set[R any] struct {
+	feed  Feed
+	total *atomic.Int64
+
+	// mu guards the fields below and the watches. The feed calls back under its own lock, so the set never calls
+	// the feed under mu.
+	mu                      sync.Mutex
+	watches                 map[string]*watch[R]
+	queued, advanced, ended list.List
+	window                  window
+	stall                   *time.Timer // Runs while the window holds queued watches back.
+
+	account   *memory.Account
+	heldBytes int
+	paused    bool        // A page was dropped, so no read begins until the client asks for events.
+	expiry    *time.Timer // Runs while the set holds pages.
+	reader    *func()     // Ends the call of Await. It is nil without one.
+}
+
+// New returns an empty set. It charges the held pages to account, which it then owns, and counts its watches in total.
+func New[R any](feed Feed, account *memory.Account, total *atomic.Int64) *Set[R] {
+	s := &Set[R]{feed: feed, account: account, total: total, watches: map[string]*watch[R]{}, window: newWindow(account.PoolBytes())}
+	s.stall = stoppedTimer(s.passStalledReads)
+	s.expiry = stoppedTimer(s.dropPages)
+	return s
+}
+
+func stoppedTimer(f func()) *time.Timer {
+	t := time.AfterFunc(time.Hour, f)
+	t.Stop()
+	return t
+}
+
+// Len returns the number of watches.
+func (s *Set[R]) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.watches)
+}
+
+// Add begins a watch, and returns false if its tag is in use. query.Since must not be 0 or in the future.
+func (s *Set[R]) Add(tag string, query op.Changes, request R) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.watches[tag] != nil {
+		return false
+	}
+	w := &watch[R]{tag: tag, query: query, request: request}
+	s.watches[tag] = w
+	s.total.Add(1)
+	w.moveTo(&s.queued)
+	s.beginReads()
+	return true
+}
+
+// Cancel removes a watch with its pending event, and reports whether it existed.
+func (s *Set[R]) Cancel(tag string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.watches[tag]
+	if w == nil {
+		return false
+	}
+	s.remove(w)
+	s.beginReads()
+	return true
+}
+
+// Close removes all watches.
+func (s *Set[R]) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.watches {
+		s.remove(w)
+	}
+	s.stall.Stop()
+}
+
+// Requests returns the request of each watch by its tag.
+func (s *Set[R]) Requests() map[string]R {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	requests := make(map[string]R, len(s.watches))
+	for tag, w := range s.watches {
+		requests[tag] = w.request
+	}
+	return requests
+}
+
+// Fail ends a watch with an error, which replaces its pending event.
+func (s *Set[R]) Fail(tag string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w := s.watches[tag]; w != nil {
+		s.release(w)
+		s.end(w, &op.Outcome{Err: err})
+	}
+}
+
+var errCancelled = fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)
+
+// Await calls done once, when a watch has ended or ctx is done. done must not block. The outcome is
+// router.ErrTryAgain if ctx is cancelled. Calls must not overlap.
+func (s *Set[R]) Await(ctx context.Context, done func(op.Outcome)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended.Len() > 0 {
+		done(op.Outcome{})
+		return
+	}
+	var reader func()
+	stop := context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.reader == &reader {
+			s.wakeReader()
+		}
+	})
+	reader = func() {
+		stop()
+		if ctx.Err() == context.Canceled {
+			done(op.Outcome{Err: errCancelled})
+			return
+		}
+		done(op.Outcome{})
+	}
+	s.reader = &reader
+	s.resume()
+}
+
+// Take returns the pending events, up to about maxBytes. The first one may have any size.
+func (s *Set[R]) Take(maxBytes int) (events []Event[R]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.advanced.Len()+s.ended.Len() > 0 {
+		next := s.advanced.Front() // These are rare, and busy watches must not keep them waiting.
+		if next == nil {
+			next = s.ended.Front()
+		}
+		w := next.Value.(*watch[R])
+		maxBytes -= entryBytes + len(w.tag) + w.bytes
+		if maxBytes < 0 && len(events) > 0 {
+			break
+		}
+		event := Event[R]{Tag: w.tag, Request: w.request, Position: w.query.Since}
+		if w.outcome == nil {
+			event.Outcome.TS = w.query.Since
+			w.moveTo(nil)
+		} else {
+			event.Outcome = *w.outcome
+			s.remove(w)
+		}
+		events = append(events, event)
+	}
+	if s.heldBytes > 0 {
+		s.expiry.Reset(holdTime)
+	}
+	s.resume()
+	return events
+}
+
+// resume ends the pause. This and the following methods require s.mu unless they lock it.
+func (s *Set[R]) resume() {
+	s.paused = false
+	s.beginReads()
+}
+
+// beginReads passes as many queued watches to the feed as the window admits.
+func (s *Set[R]) beginReads() {
+	for s.queued.Len() > 0 && !s.paused && s.heldBytes < heldBytesMax {
+		if s.window.full() {
+			s.stall.Reset(s.window.untilStalled())
+			return
+		}
+		w := s.queued.Front().Value.(*watch[R])
+		w.moveTo(nil)
+		w.slot = s.window.take()
+		ctx, cancel := context.WithCancel(context.Background())
+		w.cancel = cancel
+		progress := func(position op.Timestamp) { s.onProgress(ctx, w, position) }
+		done := func(out op.Outcome) { s.onOutcome(ctx, w, &out) }
+		go s.feed.AwaitChanges(ctx, new(w.query), progress, done)
+	}
+}
+
+func (s *Set[R]) passStalledReads() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.account.UnderPressure() && s.queued.Len() > 0 { // The stalled reads may be the cause.
+		s.stall.Reset(stallTime)
+		return
+	}
+	s.window.forgetStalled()
+	s.beginReads()
+}
+
+func (s *Set[R]) onProgress(call context.Context, w *watch[R], position op.Timestamp) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if call.Err() != nil {
+		return
+	}
+	s.window.complete(&w.slot, 0)
+	w.query.Since = position
+	w.moveTo(&s.advanced)
+	s.beginReads()
+}
+
+func (s *Set[R]) onOutcome(call context.Context, w *watch[R], out *op.Outcome) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if call.Err() != nil {
+		return
+	}
+	bytes := out.DataBytes() + len(out.Items)*entryBytes
+	s.window.complete(&w.slot, bytes)
+	s.release(w)
+	if bytes > 0 && !s.hold(bytes) {
+		s.requeue(w)
+		return
+	}
+	w.bytes = bytes
+	s.end(w, out)
+	s.beginReads()
+}
+
+// hold adds a page to heldBytes, and returns false if there is no room. A page for which the client waits needs no room,
+// because it becomes a reply at once. The client thus makes progress with any budget.
+func (s *Set[R]) hold(bytes int) bool {
+	charged := s.heldBytes < heldBytesMax && s.account.TrySpare(memory.Reply, s.heldBytes+bytes)
+	if !charged && s.reader == nil {
+		return false
+	}
+	if s.heldBytes == 0 {
+		s.expiry.Reset(holdTime)
+	}
+	s.heldBytes += bytes
+	return true
+}
+
+// dropPages returns the memory of the held pages to the other clients.
+func (s *Set[R]) dropPages() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for e := s.ended.Front(); e != nil; {
+		w := e.Value.(*watch[R])
+		e = e.Next()
+		if w.bytes > 0 {
+			s.release(w)
+			s.requeue(w)
+		}
+	}
+}
+
+func (s *Set[R]) requeue(w *watch[R]) {
+	w.moveTo(&s.queued)
+	s.paused = true
+}
+
+func (s *Set[R]) end(w *watch[R], out *op.Outcome) {
+	w.outcome = out
+	w.moveTo(&s.ended)
+	s.wakeReader()
+}
+
+func (s *Set[R]) wakeReader() {
+	if s.reader != nil {
+		(*s.reader)()
+		s.reader = nil
+	}
+}
+
+// release ends a watch's call of the feed, and discards its outcome.
+func (s *Set[R]) release(w *watch[R]) {
+	if w.cancel != nil {
+		w.cancel()
+	}
+	s.window.release(&w.slot)
+	s.heldBytes -= w.bytes
+	s.account.Set(memory.Reply, min(s.heldBytes, s.account.Held(memory.Reply)))
+	if s.heldBytes == 0 {
+		s.expiry.Stop()
+	}
+	w.cancel, w.outcome, w.bytes = nil, nil, 0
+}
+
+func (s *Set[R]) remove(w *watch[R]) {
+	s.release(w)
+	w.moveTo(nil)
+	delete(s.watches, w.tag)
+	s.total.Add(-1)
+}
