@@ -21,8 +21,10 @@ type conn struct {
 	unsentName string
 	// plainWaits is set if the server has refused the options for the slices of a wait.
 	plainWaits bool
-	unread     int  // replies to the commands that were sent
-	unusable   bool // set by any error but a timeout before the first byte of a reply
+	// hasWatchSet is set after KWATCH OPEN.
+	hasWatchSet bool
+	unread      int  // replies to the commands that were sent
+	unusable    bool // set by any error but a timeout before the first byte of a reply
 }
 
 func newConn(nc net.Conn, target string) *conn {

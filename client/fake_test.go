@@ -185,6 +185,8 @@ func (f *fake) do(args []string, gone <-chan struct{}) string {
 		return "+PONG\r\n"
 	case args[0] == "CLUSTER" || args[0] == "TIMESTAMP":
 		return "-NOPERM no\r\n"
+	case args[0] == "KWATCH":
+		return "-ERR unknown command 'KWATCH'\r\n"
 	case f.old && slices.Contains(args, "TOKEN"):
 		return "-ERR wrong number of arguments for 'unlock' command\r\n"
 	case f.old && slices.Contains(args, "REPLACE"):

@@ -13,6 +13,7 @@ import (
 
 // Pool is a client that is safe for concurrent use. Each request in flight has its own connection.
 // The renewals of all holds and leases share one more, so blocked requests never delay a renewal.
+// All watches share another.
 //
 // A request for a key, lock or sequence goes to the node that leads its partition, once the pool has
 // found that node among its addresses. All other requests go to the current address, until it fails or
@@ -26,7 +27,8 @@ type Pool struct {
 	close     context.CancelCauseFunc
 
 	renewer    renewer
-	checker    renewer        // so that checks share no batch and no sender with renewals
+	checker    renewer // so that checks share no batch and no sender with renewals
+	watches    *watchMux
 	acquiring  sync.WaitGroup // the calls of Acquire and Campaign
 	gates      []dialGate     // one for each address
 	estimators []*estimator   // one for each address
@@ -53,6 +55,7 @@ func NewPool(o Options) *Pool {
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
 	p.checker.pool, p.checker.schedules = p, map[*schedule]struct{}{}
+	p.watches = newWatchMux(p)
 	for addr := range n {
 		p.estimators = append(p.estimators, &estimator{newClient: func() *Client { return p.newClientAt(addr) }})
 		p.gates = append(p.gates, newDialGate())
@@ -251,7 +254,7 @@ func (p *Pool) call(ctx context.Context, repeatable bool, args ...string) (r Rep
 }
 
 // stateful are the commands that change the state of a connection.
-var stateful = []string{"AUTH", "BEGIN", "COMMIT", "DISCARD", "EXEC", "HELLO", "MONITOR", "MULTI", "PSUBSCRIBE",
+var stateful = []string{"AUTH", "BEGIN", "COMMIT", "DISCARD", "EXEC", "HELLO", "KWATCH", "MONITOR", "MULTI", "PSUBSCRIBE",
 	"QUIT", "READONLY", "RESET", "ROLLBACK", "SELECT", "SSUBSCRIBE", "SUBSCRIBE", "WATCH"}
 
 func checkStateless(args []string) error {

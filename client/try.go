@@ -58,11 +58,13 @@ func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) err
 		if c.conn != nil {
 			c.leave()
 		}
-		if !sleep(ctx, pause/2+rand.N(pause/2)) {
+		if !sleep(ctx, jittered(pause)) {
 			return err
 		}
 	}
 }
+
+func jittered(pause time.Duration) time.Duration { return pause/2 + rand.N(pause/2) }
 
 func once(ctx context.Context, limit time.Duration, do func(context.Context) error) error {
 	if limit > 0 {

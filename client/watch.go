@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"slices"
 )
 
 // Commit holds the changes of one transaction under a watched prefix. A key appears twice if the
@@ -60,33 +59,24 @@ func (o WatchOptions) words() (words []string) {
 // after the timestamp since. If since is 0, it starts when the iteration does. Once it has had a
 // reply, it outlasts any outage. The iteration ends after an error, which includes the end of ctx.
 // The error matches ErrCollected if the history is no longer retained; start again with List.
+// All watches of a Pool share one connection, and a consumer that stalls delays no other.
 func (p *Pool) Watch(ctx context.Context, prefix string, since int64) iter.Seq2[Commit, error] {
 	return p.WatchWith(ctx, prefix, since, WatchOptions{})
 }
 
 // WatchWith is Watch with options.
 func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, options WatchOptions) iter.Seq2[Commit, error] {
-	request := slices.Clip(append([]string{"KCHANGES", prefix}, options.words()...))
 	parse := parseChange
 	if options.Meta {
 		parse = parseChangeMap
 	}
 	return func(yield func(Commit, error) bool) {
-		args := request
-		if since != 0 {
-			args = append(args, "SINCE", decimal(since))
-		}
-		for started := false; ; started = true {
-			r, err := p.call(ctx, true, args...)
-			if started && (Unchanged(err) || Uncertain(err)) && p.open.Err() == nil && sleep(ctx, pauseFirst) {
-				continue
-			}
-			if err == nil {
-				err = r.checkPage("KCHANGES")
-			}
+		cursor := &feedCursor{query: append([]string{prefix}, options.words()...), position: since}
+		for {
+			entries, err := p.nextPage(ctx, cursor)
 			var page []Commit
 			if err == nil {
-				page, err = commits(r.Parts[1].Parts, parse)
+				page, err = commits(entries, parse)
 			}
 			if err != nil {
 				yield(Commit{}, err)
@@ -97,9 +87,50 @@ func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, option
 					return
 				}
 			}
-			args = append(request, "SINCE", decimal(r.Parts[0].Int), "BLOCK", millis(waitSlice))
 		}
 	}
+}
+
+// nextPage returns the next changes of a cursor, which may be none, and advances it.
+func (p *Pool) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
+	// The start of a watch should not wait for a large page or a silent connection, because the watch would miss the
+	// writes of that time. Only a burst of new watches, which would open many connections, starts on the shared one.
+	if cursor.position == 0 {
+		select {
+		case p.watches.ownStarts <- struct{}{}:
+			defer func() { <-p.watches.ownStarts }()
+			return p.pollPage(ctx, cursor)
+		default:
+		}
+	}
+	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+		entries, err := p.watches.nextPage(ctx, cursor)
+		if err == errMustPoll {
+			entries, err = p.pollPage(ctx, cursor)
+		}
+		_, unreachable := errors.AsType[*UnreachableError](err)
+		retries := (Unchanged(err) || Uncertain(err)) && (cursor.started || !unreachable)
+		if !retries || !sleep(ctx, jittered(pause)) {
+			return entries, interrupted(ctx, err)
+		}
+	}
+}
+
+// pollPage is nextPage with KCHANGES, which every server has. It blocks for at most one slice.
+func (p *Pool) pollPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
+	args := cursor.command("KCHANGES")
+	if cursor.started {
+		args = append(args, "BLOCK", millis(waitSlice))
+	}
+	r, err := p.call(ctx, true, args...)
+	if err == nil {
+		err = r.checkPage("KCHANGES")
+	}
+	if err != nil {
+		return nil, err
+	}
+	cursor.advance(r.Parts[0].Int)
+	return r.Parts[1].Parts, nil
 }
 
 // changeParser decodes an entry of a page. ok is false if the entry is malformed.

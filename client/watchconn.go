@@ -1,0 +1,242 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// watchBatchMax and watchBatchesMax limit the commands of a batch, and the batches in flight.
+	watchBatchMax   = 512
+	watchBatchesMax = 8
+	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
+	// partition that no node can serve.
+	settleTime = time.Second
+)
+
+var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
+
+// watchConn is one connection of a watchMux. It sends batches of KWATCH ADD and CANCEL that end with a READ of one
+// slice. The server answers that READ early when the next batch arrives.
+type watchConn struct {
+	mux    *watchMux
+	client *Client
+	began  time.Time
+	wake   chan struct{}
+
+	// mux.mu guards the fields below.
+	unsent   []string // tags to add if they have a request, and otherwise to cancel
+	inFlight int      // batches
+}
+
+// watchBatch is a command for each tag, and then a READ unless no request is left.
+type watchBatch struct {
+	tags     []string
+	commands [][]string
+}
+
+func newWatchConn(m *watchMux, c *Client) *watchConn {
+	return &watchConn{mux: m, client: c, began: time.Now(), wake: make(chan struct{}, 1)}
+}
+
+func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
+
+// send tells the server that a request has begun or was cancelled. The caller holds mux.mu.
+func (w *watchConn) send(tag string) {
+	w.unsent = append(w.unsent, tag)
+	w.signal()
+}
+
+func (w *watchConn) signal() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// serve returns nil when there are no requests. The watch set is then empty, and any request may use the connection.
+// After an error, the connection is closed.
+func (w *watchConn) serve(ctx context.Context) error {
+	m, nc := w.mux, w.client.conn.net
+	m.mu.Lock()
+	m.conn, m.failure = w, nil
+	w.unsent = slices.Collect(maps.Keys(m.requests))
+	m.mu.Unlock()
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	nc.SetDeadline(time.Time{}) // fails only on a closed connection
+	batches := make(chan watchBatch, watchBatchesMax)
+	go func() {
+		defer close(batches)
+		cancel(w.write(ctx, batches))
+	}()
+	var err error
+	for batch := range batches {
+		if err != nil {
+			continue
+		}
+		if err = w.receive(ctx, batch); err != nil {
+			cancel(err)
+			nc.SetDeadline(past) // ends a blocked write
+		}
+	}
+	m.mu.Lock()
+	m.conn = nil
+	m.mu.Unlock()
+
+	if err == nil && context.Cause(ctx) == errNoRequests {
+		return nil
+	}
+	lost := w.client.abandon(cmp.Or(err, context.Cause(ctx)))
+	if _, replied := errors.AsType[*ServerError](err); replied || err == errMalformedEvent {
+		return err
+	}
+	return lost
+}
+
+var errNoRequests = errors.New("no watch waits for a page")
+
+// write sends batches until it fails, or returns errNoRequests once all are answered. It passes each batch to the
+// reader first, so that full buffers cannot block both sides.
+func (w *watchConn) write(ctx context.Context, batches chan<- watchBatch) error {
+	for ctx.Err() == nil {
+		batch, inFlight := w.nextBatch()
+		switch {
+		case inFlight == 0:
+			return errNoRequests
+		case len(batch.commands) > 0:
+			batches <- batch
+			if _, err := w.client.conn.net.Write(encode(batch.commands)); err != nil {
+				return err
+			}
+		default:
+			select {
+			case <-w.wake:
+			case <-ctx.Done():
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// nextBatch returns the batch that is due, which may be empty, and the number of batches in flight with it.
+func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
+	m := w.mux
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	needsRead := w.inFlight == 0 && len(m.requests) > 0
+	if w.inFlight == watchBatchesMax || (len(w.unsent) == 0 && !needsRead) {
+		return b, w.inFlight
+	}
+	n := min(len(w.unsent), watchBatchMax)
+	b.tags, w.unsent = w.unsent[:n], w.unsent[n:]
+	for _, tag := range b.tags {
+		if r := m.requests[tag]; r != nil {
+			b.commands = append(b.commands, r.cursor.command("KWATCH", "ADD", tag))
+		} else {
+			b.commands = append(b.commands, []string{"KWATCH", "CANCEL", tag})
+		}
+	}
+	if len(m.requests) > 0 {
+		b.commands = append(b.commands, []string{"KWATCH", "READ", millis(waitSlice)})
+	}
+	w.inFlight++
+	return b, w.inFlight
+}
+
+// receive handles the replies to a batch. The positions from ADD count even if the READ gets no reply.
+func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
+	replies, err := w.read(ctx, b.commands[:len(b.tags)])
+	events := make([]watchEvent, len(replies))
+	for i := range replies {
+		events[i] = watchEvent{tag: b.tags[i], position: replies[i].Int, err: replies[i].Err()}
+	}
+	if err := cmp.Or(w.apply(events), err); err != nil {
+		return err
+	}
+	if len(b.commands) > len(b.tags) {
+		if err := w.receiveEvents(ctx, b.commands[len(b.tags)]); err != nil {
+			return err
+		}
+	}
+	w.mux.mu.Lock()
+	defer w.mux.mu.Unlock()
+	w.inFlight--
+	w.signal()
+	return nil
+}
+
+func (w *watchConn) receiveEvents(ctx context.Context, read []string) error {
+	replies, err := w.read(ctx, [][]string{read})
+	if err := cmp.Or(err, firstError(replies)); err != nil {
+		return err
+	}
+	var events []watchEvent
+	for _, e := range replies[0].Parts {
+		if len(e.Parts) != 4 {
+			return errMalformedEvent
+		}
+		event := watchEvent{tag: e.Parts[0].Text, position: e.Parts[1].Int, entries: e.Parts[2].Parts}
+		if !e.Parts[3].Nil() {
+			event.err = &ServerError{e.Parts[3].Text}
+		}
+		events = append(events, event)
+	}
+	return w.apply(events)
+}
+
+// read returns the replies to commands, and notices a silent server as doBounded does.
+func (w *watchConn) read(ctx context.Context, commands [][]string) ([]Reply, error) {
+	if len(commands) == 0 {
+		return nil, nil
+	}
+	p, c := w.mux.pool, w.client
+	pt := patience{least: repeatPatience, most: repeatPatience, extra: transferTime(slices.Concat(commands...)).Truncate(time.Second)}
+	ctx, stopMonitor := p.monitor(ctx, c.next, pt.most)
+	defer stopMonitor()
+	ctx, stop := p.whileReceiving(ctx, c, pt)
+	defer stop()
+	return c.conn.within(ctx, func() ([]Reply, error) { return c.conn.readReplies(len(commands)) })
+}
+
+// watchEvent is the reply to an ADD, or an element of the reply to a READ.
+type watchEvent struct {
+	tag      string
+	position int64
+	entries  []Reply
+	err      error
+}
+
+// apply passes events to their requests. It returns an error if the watches should move to another server.
+func (w *watchConn) apply(events []watchEvent) (transient error) {
+	m := w.mux
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range events {
+		r := m.requests[e.tag]
+		switch {
+		case r == nil:
+		case serverErrorHas(e.err, "ERR too many watches"):
+			m.finish(e.tag, nil, errMustPoll)
+		case e.err != nil:
+			m.finish(e.tag, nil, e.err)
+			if Unchanged(e.err) || Uncertain(e.err) {
+				transient = e.err
+			}
+		default:
+			r.cursor.advance(e.position)
+			if len(e.entries) > 0 {
+				m.finish(e.tag, e.entries, nil)
+			}
+		}
+	}
+	if len(m.requests) > 0 && !w.settled() {
+		return nil
+	}
+	return transient
+}

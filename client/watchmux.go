@@ -1,0 +1,206 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// pollTime is how long watches poll after a server has refused KWATCH.
+	pollTime = time.Minute
+	// A watch whose prefix exceeds sharedPrefixMax polls, because a server closes the connection of a huge request.
+	sharedPrefixMax = 64 << 10
+	// ownStartsMax is how many watches at a time ask for the present on a connection of their own.
+	ownStartsMax = 2
+)
+
+// errMustPoll tells a watch to read its next page with KCHANGES.
+var errMustPoll = errors.New("the server does not accept this watch on the shared connection")
+
+// feedCursor is the query of a watch with its position.
+type feedCursor struct {
+	query    []string // the prefix and the options
+	position int64    // 0 means the present
+	started  bool     // a server has accepted the query
+}
+
+// command returns the words followed by the query and its position.
+func (f *feedCursor) command(words ...string) []string {
+	args := slices.Concat(words, f.query)
+	if f.position != 0 {
+		args = append(args, "SINCE", decimal(f.position))
+	}
+	return args
+}
+
+func (f *feedCursor) advance(position int64) { f.position, f.started = position, true }
+
+// pageRequest is the wait of one watch for its next page. The watchMux owns it while it is among its requests.
+type pageRequest struct {
+	cursor *feedCursor
+	// giveUpAt is when the request fails if the watch has not started and no server can be reached. Zero means never.
+	giveUpAt time.Time
+	done     chan struct{} // closed when the fields below are set
+	entries  []Reply
+	err      error
+}
+
+// watchMux carries the requests of all watches of a Pool over one connection, and sends them again after a failure. It
+// has that connection only while there are requests. A watch has no request while its consumer works on a page, so a
+// consumer that stalls costs nothing.
+type watchMux struct {
+	pool      *Pool
+	ownStarts chan struct{} // a semaphore
+
+	mu        sync.Mutex
+	requests  map[string]*pageRequest // by tag; tags are never reused
+	lastTag   int64
+	running   bool
+	conn      *watchConn // nil between connections
+	failure   error      // why there is no connection
+	pollUntil time.Time
+}
+
+func newWatchMux(p *Pool) *watchMux {
+	return &watchMux{pool: p, ownStarts: make(chan struct{}, ownStartsMax), requests: map[string]*pageRequest{}}
+}
+
+// nextPage returns the next changes of a cursor, which it advances even if it fails.
+func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	r := &pageRequest{cursor: cursor, done: make(chan struct{})}
+	if _, bounded := ctx.Deadline(); !bounded {
+		r.giveUpAt = time.Now().Add(reachTimeout)
+	}
+	tag, err := m.add(r)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		m.cancel(tag, interrupted(ctx, context.Cause(ctx)))
+	}
+	return r.entries, r.err
+}
+
+func (m *watchMux) add(r *pageRequest) (tag string, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Now().Before(m.pollUntil) || len(r.cursor.query[0]) > sharedPrefixMax {
+		return "", errMustPoll
+	}
+	m.lastTag++
+	tag = decimal(m.lastTag)
+	m.requests[tag] = r
+	if m.conn != nil {
+		m.conn.send(tag)
+	}
+	if !m.running {
+		m.running = true
+		go m.run()
+	}
+	return tag, nil
+}
+
+// cancel ends a request, unless it has just ended.
+func (m *watchMux) cancel(tag string, cause error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.failure != nil {
+		cause = fmt.Errorf("%w: %w", cause, m.failure)
+	}
+	m.finish(tag, nil, cause)
+	if m.conn != nil {
+		m.conn.send(tag)
+	}
+}
+
+// finish ends the request with a tag, if there is one. The caller holds m.mu.
+func (m *watchMux) finish(tag string, entries []Reply, err error) {
+	if r := m.requests[tag]; r != nil {
+		delete(m.requests, tag)
+		r.entries, r.err = entries, err
+		close(r.done)
+	}
+}
+
+// errRestart ends Try after the failure of a connection that has worked, so that the backoff starts over.
+var errRestart = errors.New("the connection of the watches has failed")
+
+// run serves the requests until there are none.
+func (m *watchMux) run() {
+	for running := true; running; {
+		err := m.pool.try(context.Background(), "", Policy{Repeatable: true}, m.attempt)
+		err = cmp.Or(context.Cause(m.pool.open), err)
+		m.mu.Lock()
+		if err == errMustPoll {
+			m.pollUntil = time.Now().Add(pollTime)
+		}
+		if err != nil && err != errRestart {
+			for tag := range m.requests {
+				m.finish(tag, nil, err)
+			}
+		}
+		running = len(m.requests) > 0
+		m.running, m.failure = running, nil
+		m.mu.Unlock()
+	}
+}
+
+// attempt serves the requests on one connection. It returns nil once there are none.
+func (m *watchMux) attempt(ctx context.Context, c *Client) error {
+	err := m.open(ctx, c)
+	if err == nil {
+		conn := newWatchConn(m, c)
+		err = conn.serve(ctx)
+		if (Unchanged(err) || Uncertain(err)) && conn.settled() {
+			return errRestart
+		}
+	}
+	if err != nil && err != errMustPoll && !m.noteFailure(err) {
+		return errRestart
+	}
+	return err
+}
+
+// open connects to a server, and gives the connection a watch set.
+func (m *watchMux) open(ctx context.Context, c *Client) error {
+	if err := m.pool.probe(ctx, c); err != nil || c.conn.hasWatchSet {
+		return err
+	}
+	_, err := m.pool.doBounded(ctx, c, true, "KWATCH", "OPEN")
+	if refused(err) {
+		return errMustPoll
+	}
+	if err == nil {
+		c.conn.hasWatchSet = true
+	}
+	return err
+}
+
+// noteFailure ends the requests that have searched for a first server long enough, and reports whether any remain.
+func (m *watchMux) noteFailure(err error) (remain bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failure = err
+	_, unreachable := errors.AsType[*UnreachableError](err)
+	now := time.Now()
+	for tag, r := range m.requests {
+		switch {
+		case r.cursor.started || r.giveUpAt.IsZero():
+		case !unreachable:
+			r.giveUpAt = now.Add(reachTimeout)
+		case !now.Before(r.giveUpAt):
+			m.finish(tag, nil, err)
+		}
+	}
+	return len(m.requests) > 0
+}
