@@ -1,8 +1,11 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,6 +14,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
@@ -20,7 +24,8 @@ import (
 type ageing struct {
 	*simulated
 	c      *pipeClient
-	backup string // the ID of the last one
+	backup string   // the ID of the last one
+	chain  []string // the files of the last full backup and of those after it
 }
 
 func withAgeing(t *testing.T, retention time.Duration, test func(a *ageing)) {
@@ -72,13 +77,50 @@ func (a *ageing) moveLeaders() {
 
 func (a *ageing) backUp(full bool) {
 	open := "BACKUP OPEN"
-	if !full {
+	if full {
+		a.chain = nil
+	} else {
 		open += " SINCE " + a.backup
 	}
 	a.backup = plain(a.c.do(open))
-	for !a.c.do("BACKUP READ").Nil() && !a.t.Failed() {
+	var content []byte
+	for part := a.c.do("BACKUP READ"); !part.Nil() && !a.t.Failed(); part = a.c.do("BACKUP READ") {
+		content = append(content, part.Text...)
 	}
 	a.c.do("BACKUP COMMIT nowhere")
+	path := filepath.Join(a.t.TempDir(), "backup")
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		a.t.Fatal(err)
+	}
+	a.chain = append(a.chain, path)
+}
+
+// contents returns a sorted line for each key, with its value, and for each hold, with its token.
+func (a *ageing) contents() (lines []string) {
+	for _, key := range a.c.do("KEYS *").Parts {
+		lines = append(lines, fmt.Sprint("key ", key.Text, " ", a.c.do("GET "+key.Text).Text))
+	}
+	for cursor := ""; cursor != "0"; {
+		page := a.c.do("LOCKSCAN " + cmp.Or(cursor, "0"))
+		cursor = page.Parts[0].Text
+		for _, name := range page.Parts[1].Parts {
+			for _, hold := range a.c.do("LOCKINFO " + name.Text).Field("holders").Parts {
+				lines = append(lines, fmt.Sprint("hold ", name.Text, " ", fieldText(hold, "owner"), " ", fieldText(hold, "token")))
+			}
+		}
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// checkRestore replaces the cluster by one that is restored from the chain, and compares their contents.
+func (a *ageing) checkRestore() {
+	want := a.contents()
+	a.restore(3, a.chain, backup.LoadOptions{})
+	a.c = a.dial(3)
+	if got := a.contents(); !slices.Equal(got, want) {
+		a.t.Errorf("the restored cluster has %d keys and holds, and the source has %d:\n got: %.60q\nwant: %.60q", len(got), len(want), got, want)
+	}
 }
 
 // watchChange reads a change while an unrelated transaction has an intent in its partition.
@@ -135,6 +177,34 @@ func TestScansDoNotGrowWithThePast(t *testing.T) {
 	})
 }
 
+// An incremental backup includes the deletions since its base, even those in dead spans, which other scans skip.
+func TestRestoreOfAChainKeepsDeletions(t *testing.T) {
+	withAgeing(t, 24*time.Hour, func(a *ageing) {
+		const keys = 500
+		mset, del := "MSET", "DEL"
+		for i := range keys {
+			mset += fmt.Sprintf(" {a}old/%d v", i)
+			del += fmt.Sprintf(" {a}old/%d", i)
+		}
+		a.c.do(mset, "SET kept 1", "SET changed 1")
+		a.backUp(true)
+		a.churn()
+		time.Sleep(time.Second) // The expiring keys have ended by then.
+		a.c.do("SET changed 2", "UNLOCK held/0 me")
+		a.backUp(false)
+		a.c.want(keys, del)
+		// A scan that meets the deleted keys makes its node learn their span.
+		a.Wait(func() error {
+			if rows := a.rows(func() { a.c.do("SCAN 0 COUNT 10000") }); rows >= keys {
+				return fmt.Errorf("a scan still visits %d rows", rows)
+			}
+			return nil
+		})
+		a.backUp(false)
+		a.checkRestore()
+	})
+}
+
 // usage returns the live heap in MiB, without the write buffers, and the number of goroutines.
 func (a *ageing) usage() (heap, goroutines int) {
 	for _, n := range a.Nodes[:3] {
@@ -180,5 +250,6 @@ func TestPeriodicJobsLeaveNothingBehind(t *testing.T) {
 		if a.Nodes[0].GC().Stats().Collected == 0 {
 			t.Error("no version was collected")
 		}
+		a.checkRestore()
 	})
 }

@@ -8,10 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/backup"
-	"kahuna/internal/cluster/backup/archive"
-	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/lessor"
-	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 )
 
@@ -144,16 +141,9 @@ func (g *optionGame) restore(resetClock bool) {
 	g.save()
 	saved := time.UnixMilli(g.lastBackup.UnixMilli())
 	g.client.Close()
-	for i := range g.s.servers {
-		if g.s.servers[i] != nil {
-			g.s.stop(i)
-		}
-	}
 	g.node++
-	g.s.tune = func(_ int, c *node.Config) { c.Join = nil }
-	g.s.start(g.node)
-	g.s.WaitReady(g.node)
-	g.load(backup.LoadOptions{ResetClock: resetClock})
+	g.s.restore(g.node, g.backups, backup.LoadOptions{ResetClock: resetClock})
+	g.backups, g.lastBackup = nil, 0
 	loaded := time.Now()
 	g.client = g.dial()
 	g.readClock()
@@ -194,22 +184,6 @@ func (g *optionGame) restore(resetClock bool) {
 		}
 	}
 	g.awaitSteadyClock()
-}
-
-func (g *optionGame) load(o backup.LoadOptions) {
-	sources, err := target.Sources(g.t.Context(), g.backups, target.Selection{})
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	chain, err := archive.OpenChain(sources, "")
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	defer chain.Close()
-	if _, err := backup.Load(g.t.Context(), g.s.Nodes[g.node], chain, o); err != nil {
-		g.t.Fatal(err)
-	}
-	g.backups, g.lastBackup = nil, 0
 }
 
 // now returns a fresh timestamp.

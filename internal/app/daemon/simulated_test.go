@@ -17,6 +17,9 @@ import (
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/cluster/backup"
+	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/backup/target"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/redis/audit"
@@ -117,6 +120,30 @@ func (s *simulated) close() {
 		}
 	}
 	s.Close()
+}
+
+// restore stops all nodes, starts the unused node i as a new cluster, and loads a chain of backup files into it.
+func (s *simulated) restore(i int, files []string, o backup.LoadOptions) {
+	for k := range s.servers {
+		if s.servers[k] != nil {
+			s.stop(k)
+		}
+	}
+	s.tune = func(_ int, c *node.Config) { c.Join = nil }
+	s.start(i)
+	s.WaitReady(i)
+	sources, err := target.Sources(s.t.Context(), files, target.Selection{})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	chain, err := archive.OpenChain(sources, "")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer chain.Close()
+	if _, err := backup.Load(s.t.Context(), s.Nodes[i], chain, o); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // dial connects to node i. The caller must close the client.
