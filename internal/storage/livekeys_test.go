@@ -176,6 +176,31 @@ func TestLiveIndexAfterARestart(t *testing.T) {
 	}
 }
 
+// A checkpoint can flush a commit that follows its view of the index. The next start must add the keys of that commit.
+func TestLiveIndexKeepsACommitDuringACheckpoint(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := openIndexed(t, dir, nil)
+		synctest.Wait()
+		done := make(chan error)
+		resume := holdFlush(t, s) // The second and third write wait behind the first, and then share one flush.
+		writeLive(t, s, 0, 1, 0)
+		go func() { done <- s.buffer.flush() }()
+		synctest.Wait()
+		writeLive(t, s, 1, 2, 0)
+		go func() { done <- s.Checkpoint(nil) }()
+		synctest.Wait()
+		writeLive(t, s, 2, 3, 0)
+		resume()
+		must(t, errors.Join(<-done, <-done))
+
+		crashed := copyDir(t, dir)
+		_, err := os.Stat(filepath.Join(crashed, liveIndexFile))
+		must(t, err)
+		wantLive(t, openIndexed(t, crashed, nil), 3)
+	})
+}
+
 func TestCheckLiveIndexFindsDifferences(t *testing.T) {
 	for i, live := range []bool{false, true} {
 		s := openIndexed(t, disktest.Dir(t), nil)
