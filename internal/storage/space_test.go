@@ -152,9 +152,18 @@ func TestForcedCompactionWithinHeadroom(t *testing.T) {
 			t.Fatal("a forced compaction started without the headroom")
 		}
 		d.size.Add(1)
+		resume := holdFlush(t, s)
 		if !s.ForceCompaction() {
 			t.Fatal("no forced compaction started")
 		}
+		// Badger's read watermark advances in the background, and until then a compaction keeps the deleted keys.
+		// So the test takes the commit lock between the padding and DropPrefix, and holds it until Badger is idle.
+		synctest.Wait()
+		go s.commits.lock()
+		synctest.Wait()
+		resume()
+		synctest.Wait()
+		s.commits.unlock()
 		time.Sleep(5 * time.Second)
 		if d.used() > testMemTable || get(t, s, "kept") != "1" {
 			t.Errorf("%d bytes are still used, and the kept key is %q", d.used(), get(t, s, "kept"))
