@@ -68,6 +68,7 @@ func reclaim(t *testing.T, memtable int64) {
 // locked.
 func TestCloseDuringCompaction(t *testing.T) {
 	longtest.SkipIfShort(t)
+	t.Parallel()
 	o := testOptions(disktest.Dir(t))
 	s := mustOpen(t, o)
 	fillAndDelete(t, s, 1000)

@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/invariants"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // Root returns the directory of the kahuna module. It also works from the nested test modules.
@@ -34,8 +35,12 @@ func Root() (string, error) {
 // information, which slows the linker, and does not run git. Stack traces and profiles keep their symbols.
 // The binary runs its assertions, so benchmarks use GoBuild instead.
 func Build(root, dir string) (string, error) {
-	path := filepath.Join(dir, "kahuna")
-	return path, GoBuild(context.Background(), root, path, "-ldflags=-s "+invariants.LinkerFlag, "-buildvcs=false")
+	path, err := filepath.Abs(filepath.Join(dir, "kahuna"))
+	if err != nil {
+		return "", err
+	}
+	// Unlike go build, go run caches the executable, so the test packages link it only once. -exec copies it instead of running it.
+	return path, runGo(context.Background(), root, "run", "-ldflags=-s "+invariants.LinkerFlag, "-buildvcs=false", "-exec=cp -f", ".", path)
 }
 
 // Export extracts the sources of a git revision of the repository at root into dir.
@@ -55,11 +60,16 @@ func GoBuild(ctx context.Context, src, out string, flags ...string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", out}, flags, []string{"."})...)
+	return runGo(ctx, src, slices.Concat([]string{"build", "-o", out}, flags, []string{"."})...)
+}
+
+// runGo runs the go command in directory src.
+func runGo(ctx context.Context, src string, args ...string) error {
+	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets go stop its children
 	cmd.Dir = src
 	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build in %s: %w\n%s", src, err, output)
+		return fmt.Errorf("go %s in %s: %w\n%s", args[0], src, err, output)
 	}
 	return nil
 }
@@ -80,6 +90,10 @@ func Main(tests *testing.M, root string, program *string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	if longtest.Quick() { // A new server fills two segments with zeros.
+		os.Setenv("KAHUNA_LOG_SEGMENT_BYTES", "8388608")
+	}
+	longtest.RaiseParallelism()
 	return tests.Run()
 }
 

@@ -41,6 +41,9 @@ func spawn(t *testing.T, dir string, env ...string) *process {
 	p.cmd = exec.CommandContext(ctx, os.Args[0], "server", "--data-dir", dir, "--log-format", "json", "--listen", "127.0.0.1:0",
 		"--cluster-listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0",
 		"--shutdown-timeout-ms", "3600000")
+	if longtest.Quick() { // A new server fills two segments with zeros.
+		env = append([]string{"KAHUNA_LOG_SEGMENT_BYTES=8388608"}, env...)
+	}
 	p.cmd.Env = append(append(os.Environ(), asProgram+"=1"), env...)
 	stderr, err := p.cmd.StderrPipe()
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/logtest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/backup/target"
@@ -88,7 +89,8 @@ func (s *simulated) start(i int) {
 	if c.Log.SegmentBytes == wal.DefaultSegmentBytes {
 		c.Log.SegmentBytes = base.Log.SegmentBytes // A node fills two segments with zeros when it starts.
 	}
-	if testing.Short() && !cfg.Given("value-bytes-max") && !cfg.Given("memtable-bytes") {
+	small := testing.Short() || longtest.Quick()
+	if small && !cfg.Given("value-bytes-max") && !cfg.Given("memtable-bytes") {
 		c.Store.MemTableBytes = base.Store.MemTableBytes // A node allocates each memtable in memory and on disk.
 	}
 	if s.tune != nil {

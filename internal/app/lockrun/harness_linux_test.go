@@ -41,6 +41,7 @@ func TestMain(m *testing.M) {
 			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
+	longtest.RaiseParallelism()
 	os.Exit(m.Run())
 }
 

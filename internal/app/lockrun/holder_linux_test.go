@@ -59,6 +59,7 @@ func TestSignalToTheGuardian(t *testing.T) {
 
 // After a loss, the whole job gets the grace period, whatever the state of standard error.
 func TestLostJob(t *testing.T) {
+	t.Parallel()
 	for _, stderr := range []string{"open", "full", "closed"} {
 		eachMode(t, stderr, func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, jobs["sh"]+"; echo $?")

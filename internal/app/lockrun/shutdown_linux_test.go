@@ -66,6 +66,7 @@ func TestLeftoverIgnoresCtrlC(t *testing.T) {
 
 // The holder leads the session, as under `ssh -t`, so the kernel sends SIGHUP to no other process.
 func TestTerminalHangsUp(t *testing.T) {
+	t.Parallel()
 	for name, x := range map[string]struct{ job, want string }{
 		"trap":  {`trap "exit 3" HUP; step once`, "hangup released"},
 		"nohup": {`nohup step once; :`, "terminated released"},
@@ -90,6 +91,7 @@ func TestReloadSparesChildren(t *testing.T) {
 
 // Each script starts a daemon and a step. The step must end under the lock, and the daemon must outlive it.
 func TestDaemonSurvives(t *testing.T) {
+	t.Parallel()
 	for name, x := range map[string]struct {
 		daemon, rest string
 		signal       syscall.Signal
@@ -120,6 +122,7 @@ func TestDaemonSurvives(t *testing.T) {
 
 // These steps ignore SIGHUP or are in another session, but are not daemons.
 func TestStepOfSuccessfulScriptEnds(t *testing.T) {
+	t.Parallel()
 	for name, job := range map[string]string{
 		"holder under nohup":      `nohup hold sh -c 'trap "exit 0" INT; step once & wait'`,
 		"command under nohup":     `hold nohup sh -c 'trap "exit 0" INT; step once & wait'`,
@@ -150,6 +153,7 @@ func (s *script) awaitNotice(leftover string) string {
 }
 
 func TestCtrlCKillsLeftovers(t *testing.T) {
+	t.Parallel()
 	for _, status := range []int{0, 3} {
 		eachMode(t, fmt.Sprint("status ", status), func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, fmt.Sprintf(`trap : INT; mkfifo ready never fifo; hold sh job %d; echo $?`, status))
@@ -171,6 +175,7 @@ func TestCtrlCKillsLeftovers(t *testing.T) {
 
 // A loss gives a grace period to the groups that an earlier SIGTERM has omitted.
 func TestLossDuringShutdown(t *testing.T) {
+	t.Parallel()
 	eachMode(t, "task", func(t *testing.T, terminal bool) {
 		s := newScript(t, terminal, `hold sh -c 'trap "echo asked" TERM; setsid step once & until wait; do :; done'; echo $?`).start()
 		syscall.Kill(s.holder, syscall.SIGTERM)
@@ -199,6 +204,7 @@ func TestLossReachesNestedJob(t *testing.T) {
 }
 
 func TestSecondSIGTERMReachesAllLeftovers(t *testing.T) {
+	t.Parallel()
 	eachMode(t, "parent survives", func(t *testing.T, terminal bool) {
 		s := newScript(t, terminal, `hold sh -c 'sh job; :'; echo $?`)
 		s.write("job", `trap "exit 1" TERM; setsid step once; :`)
@@ -210,6 +216,7 @@ func TestSecondSIGTERMReachesAllLeftovers(t *testing.T) {
 
 // The script continues after the signal, and starts a service that stays in the command's group.
 func TestUncancelledServiceSurvives(t *testing.T) {
+	t.Parallel()
 	eachMode(t, "started after the signal", func(t *testing.T, terminal bool) {
 		s := newScript(t, terminal, `trap "" HUP; mkfifo fifo; hold sh job; echo $?`)
 		s.write("job", `trap 'sleep 1.5; cat fifo & exit 0' TERM; echo $HOLDER; while :; do :; done`)
@@ -223,6 +230,7 @@ func TestUncancelledServiceSurvives(t *testing.T) {
 
 // The name of a process can contain any byte.
 func TestNoticeEscapesNames(t *testing.T) {
+	t.Parallel()
 	for status, advice := range map[string]string{"0": "start it with setsid", "3": "press Ctrl-C"} {
 		t.Run("status "+status, func(t *testing.T) {
 			t.Parallel()

@@ -164,6 +164,9 @@ func (c *Cluster) WaitPlaced() {
 			if n == nil {
 				continue
 			}
+			if err := n.Router().State().Complete(); err != nil { // Stats includes this check, but costs far more.
+				return err
+			}
 			if err := n.Stats().Placement; err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,6 +36,9 @@ func eachRelease(t *testing.T, test func(t *testing.T, recorded string)) {
 // binary is the build under test.
 var binary string
 
+// depend makes the test cache depend on the binary's sources.
+var depend = sync.OnceValue(func() error { return framework.NoteSources("../../..") })
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if binary = *record; binary != "" {
@@ -57,7 +61,7 @@ type server struct {
 
 func start(t *testing.T, dir string, args ...string) *server {
 	t.Helper()
-	if err := framework.NoteSources("../../.."); err != nil {
+	if err := depend(); err != nil {
 		t.Fatal(err)
 	}
 	s, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: dir, Args: slices.Concat(longevity, args)})
