@@ -367,7 +367,7 @@ func TestClusterUnderFaults(t *testing.T) {
 	var total simnet.Counters
 	faults := simnet.Faults{Loss: 0.02, AnswerLoss: 0.05, Duplicate: 0.1, StreamCut: 0.3, DelayMax: 20 * time.Millisecond}
 	seeds := uint64(20)
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		seeds = 4
 	}
 	for seed := range seeds {

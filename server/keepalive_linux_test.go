@@ -81,6 +81,7 @@ func setReachable(c *net.TCPConn, reachable bool) error {
 // The kernel keeps a connection through an outage at any point between two probes, and ends that of a vanished client.
 func TestOutage(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	const outage = 2 * time.Second
 	connect := func() (*net.TCPConn, net.Conn) {

@@ -357,7 +357,7 @@ func TestCheckpointIsOneMoment(t *testing.T) {
 		}
 	}()
 	rounds := 10
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		rounds = 3
 	}
 	for i := range rounds {

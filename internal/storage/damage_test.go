@@ -67,6 +67,7 @@ func TestFlippedBits(t *testing.T) {
 			t.Fatalf("no %s to damage in %v", kind, files)
 		}
 		t.Run(strings.Trim(kind, "."), func(t *testing.T) {
+			rounds := longtest.Pick(3, rounds)
 			found := 0
 			for range rounds {
 				if flippedBitIsFound(t, dir, files[kind][rnd.IntN(len(files[kind]))], p, rnd) {

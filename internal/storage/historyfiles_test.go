@@ -119,7 +119,7 @@ func TestCrashLeavesHistoryOfPrefix(t *testing.T) {
 	dir, rnd := disktest.Dir(t), rand.New(rand.NewPCG(3, 4))
 	o := testOptions(dir)
 	var floor uint64
-	for i := range 10 {
+	for i := range longtest.Pick(3, 10) {
 		p := runChild(t, dir, o.BootID, 1+rnd.Uint64N(2000), []uint64{0, 50, 700}[i%3], "STORAGE_TEST_FILED=1")
 		if i%2 == 1 {
 			loseUnsynced(t, dir, rnd)

@@ -143,7 +143,7 @@ func TestBounds(t *testing.T) {
 		return cmp.Or(cmp.Compare(n.Slot(), p.Slot), bytes.Compare(n.Key, p.Name)) < 0
 	}
 	cases := 200_000
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		cases = 20_000
 	}
 	for range cases {

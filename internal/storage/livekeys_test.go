@@ -13,6 +13,7 @@ import (
 	"weak"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 
@@ -78,7 +79,7 @@ func TestLiveIndexChangesNoResult(t *testing.T) {
 	for _, bytesMax := range []int{1, 20 << 10, 1 << 20} {
 		s := openIndexed(t, disktest.Dir(t), func(o *Options) { o.LiveIndexBytesMax = bytesMax })
 		random := rand.New(rand.NewPCG(1, 2))
-		for now := op.Timestamp(1); now < 100; now++ {
+		for now := op.Timestamp(1); now < longtest.Pick[op.Timestamp](30, 100); now++ {
 			earlier, from := s.Snapshot(), random.IntN(200)
 			writeLive(t, s, from, from+random.IntN(100), []op.Timestamp{0, now, collectedName}[random.IntN(3)])
 			if now%10 == 0 {

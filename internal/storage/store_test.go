@@ -25,7 +25,7 @@ import (
 // Random writes, reads, scans, commits, discards and restarts are compared with a map.
 func TestBatchAgainstModel(t *testing.T) {
 	longtest.SkipIfShort(t)
-	for seed := range uint64(6) {
+	for seed := range uint64(longtest.Pick(1, 6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, seed) })
 	}
 }
@@ -321,6 +321,7 @@ func TestFatalErrorStopsStore(t *testing.T) {
 // Badger retries a flush to a failing disk forever, but commits and Close must return.
 func TestCloseWithFailingDisk(t *testing.T) {
 	longtest.SkipIfShort(t)
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "store")
 	faulted := make(chan struct{})
 	o := testOptions(dir)

@@ -152,7 +152,7 @@ func randomBytes(r *rand.Rand, n int) []byte {
 func TestModel(t *testing.T) {
 	longtest.SkipIfShort(t)
 	for _, size := range []int64{4 << 10, 16 << 10} {
-		for i := range 4 {
+		for i := range longtest.Pick(1, 4) {
 			seed := time.Now().UnixNano() + int64(i)
 			t.Run(fmt.Sprintf("segments=%d/seed=%d", size, seed), func(t *testing.T) { runModel(t, size, seed) })
 		}

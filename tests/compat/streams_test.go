@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 var streamRounds = flag.Int("stream-rounds", 4, "how many pipelines TestRandomStreams sends")
@@ -326,6 +327,7 @@ func TestBlockedStreamReadIsTracked(t *testing.T) {
 
 // TestLargeStream runs commands that exceed the work of a log entry, and reads the past.
 func TestLargeStream(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	c := scripttest.Dial(t, addr)
 	do(t, c, "FLUSHALL")
 	for range 60 {

@@ -49,7 +49,7 @@ func TestConformance(t *testing.T) {
 	}
 	var running sync.WaitGroup
 	// The scenarios of a group run one after the other. All but those of the first mostly wait.
-	for _, group := range [][]struct {
+	groups := [][]struct {
 		name string
 		run  func(*scenario)
 	}{
@@ -64,7 +64,8 @@ func TestConformance(t *testing.T) {
 		{{"ForgetfulBalancer", forgetfulBalancer}},
 		{{"StuckRenewal", stuckRenewal}},
 		{{"ManyHolds", manyHolds}},
-	} {
+	}
+	for _, group := range longtest.Pick(groups[:1], groups) {
 		running.Go(func() {
 			for _, s := range group {
 				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, k.agents) })
@@ -73,13 +74,16 @@ func TestConformance(t *testing.T) {
 	}
 	running.Wait()
 
-	k.runAlone("HolderPaused", plan{2 * time.Second, k.pause(k.agents), pausedHolder})
-	k.runAlone("ClientsMax", plan{renewedTTL, k.limitClients, renewAtLimit})
+	if !longtest.Quick() {
+		k.runAlone("HolderPaused", plan{2 * time.Second, k.pause(k.agents), pausedHolder})
+		k.runAlone("ClientsMax", plan{renewedTTL, k.limitClients, renewAtLimit})
+	}
 	k.crowd.check()
 }
 
 // Most of these scenarios wait for a whole TTL, so they run beside the others on a second cluster.
 func TestConformanceWhileNodesFail(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	k := startSuite(t)
 	k.runAlone("LeaderKilled", plan{renewedTTL, k.killLeader, survive})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // silentCostMax lies between the 6 s that a silent connection costs and the 30 s of a client without estimates.
@@ -29,6 +30,7 @@ func (p *proxy) silence(prefix string) <-chan command {
 
 // TestOverdueReplies checks that the clients tell a silent connection from a slow reply.
 func TestOverdueReplies(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	// Each scenario has its own server, because a slow command raises the estimates of its node.
 	fast := []string{startServer(t, t.TempDir()).Listen}

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 )
@@ -103,6 +104,7 @@ func runCluster(t *testing.T, n network, containers []container, visits int) (_ 
 }
 
 func TestCompose(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	var file struct {
 		Services map[string]struct {

@@ -99,6 +99,7 @@ func awaitMetrics(t *testing.T, s *framework.Server, lines ...string) string {
 }
 
 func TestMetricsFollowTheCluster(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	var nodes []*framework.Server
 	join := func(args ...string) *framework.Server {

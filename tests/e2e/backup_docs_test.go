@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 	"kahuna/tests/framework/wire"
@@ -89,6 +90,7 @@ func startDocumented(t *testing.T, sh *docrun.Shell, block string) *wire.Conn {
 }
 
 func TestDocumentedBackupAndRestore(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	backup, restore := docrun.Blocks(t, backupPage, "Back up", 1), docrun.Blocks(t, backupPage, "Restore", 2)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
@@ -152,6 +154,7 @@ func fingerprint(t *testing.T, dir string) string {
 
 // TestDocumentedRecovery kills a cluster of three nodes and recovers it from two of their disks.
 func TestDocumentedRecovery(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	blocks, mnt := docrun.Blocks(t, recoverPage, "Recover", 2), t.TempDir()
 	var servers []*framework.Server

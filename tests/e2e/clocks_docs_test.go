@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/commands/scripttest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/op"
 	"kahuna/tests/framework"
@@ -120,6 +121,7 @@ func fillFromTheFuture(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 }
 
 func TestDocumentedClockReset(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	blocks := docrun.Blocks(t, filepath.Join(root, "docs/operations/clocks.md"), "Reset cluster time", 3)
 	sh := docrun.NewShell(t, program)

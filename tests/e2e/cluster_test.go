@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -112,6 +113,7 @@ func trioKey(i int) string { return fmt.Sprint("key:", i) }
 // TestClusterClient checks that a cluster-aware client finds the leaders, follows a leadership
 // transfer, and finds the new leaders after a node is killed.
 func TestClusterClient(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/logfile"
 	"kahuna/tests/workload/durability"
@@ -67,6 +68,7 @@ func tail(s string) string { return s[max(0, len(s)-1500):] }
 // TestBitFlip flips one bit in a copy of the data directory, after a clean stop and after kill -9.
 // A server on the copy must either refuse to start and say why, or serve all acknowledged writes.
 func TestBitFlip(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	r, seed := newRand(t)
 	flips := *flipsFlag
@@ -199,6 +201,7 @@ func copyOf(t *testing.T, dir string) string {
 
 // TestLostLog removes or overwrites acknowledged parts of the log. The server must refuse to start.
 func TestLostLog(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	r, seed := newRand(t)
 	original, w := madeData(t, r, seed, true)

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // demo is `kahuna demo` as a process.
@@ -145,6 +147,7 @@ func gone(pid int) bool {
 // A demo runs three usable nodes, restarts a killed one, and leaves no process or file after
 // Ctrl-C.
 func TestDemo(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	temp := t.TempDir()
 	d := startDemo(t, temp)
 	if len(d.ports) != 3 || filepath.Dir(d.dir) != temp {
@@ -186,6 +189,7 @@ func TestDemo(t *testing.T) {
 // With --dir a later demo resumes the cluster, even if a node that was added by NODE JOIN is down.
 // The nodes exit even if the demo is killed.
 func TestDemoPersists(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	dir := filepath.Join(t.TempDir(), "demo")
 	d := startDemo(t, t.TempDir(), "--nodes", "2", "--dir", dir)
 	d.call(t, 0, "SET", "color", "green")
@@ -219,6 +223,7 @@ func TestDemoPersists(t *testing.T) {
 
 // A demo replaces a node that has left the cluster, including the bootstrap node.
 func TestDemoReplacesRemovedNode(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	d := startDemo(t, t.TempDir(), "--nodes", "2")
 	d.call(t, 0, "SET", "color", "green")
 	if got := d.call(t, 1, "NODE", "LEAVE", "node1"); got != `+"OK"` {

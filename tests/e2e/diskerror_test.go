@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/inject"
 )
@@ -60,6 +61,7 @@ var fixedFaults = []diskFault{
 // must either retry or exit with an error. No acknowledged write may be lost, and a backup or restore
 // that reports success must be complete.
 func TestDiskError(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	r, _ := newRand(t)
 	template := newDiskTemplate(t)
 	for _, f := range fixedFaults {

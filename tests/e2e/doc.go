@@ -4,6 +4,7 @@
 //	go test ./tests/e2e
 //	TEST_FULL=1 go test ./tests/e2e -cuts 200 -run PowerCut -timeout 1h
 //
+// The first command leaves out the long scenarios, unless -run selects them.
 // The tests that need root, loop devices or other programs run only with TEST_FULL=1.
 // Each test prints its seed. -seed repeats the clients' choices and the faults, but not their
 // timing.

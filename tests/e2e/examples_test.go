@@ -101,6 +101,7 @@ func (e *examples) line(in *bufio.Reader) string {
 }
 
 func TestExamples(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	e := newExamples(t)
 	c := connect(t, e.s.Listen)
 	if err := exec.Command(e.goes).Run(); err == nil || err.Error() != "exit status 64" {

@@ -9,10 +9,12 @@ import (
 	"time"
 
 	kahuna "kahuna/client"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
 func TestGoClientTransactions(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	pool := kahuna.NewPool(kahuna.Options{Addrs: []string{s.Listen}})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )
@@ -18,6 +19,7 @@ const memoryKiBMax = 700 << 10
 // TestBadInput sends invalid input. Each case must promptly get the right error or a closed
 // connection, use little memory, and leave the server and its data intact.
 func TestBadInput(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	r, _ := newRand(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)

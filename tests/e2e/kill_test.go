@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/workload/durability"
 )
@@ -16,7 +17,10 @@ func TestKill(t *testing.T) {
 	t.Parallel()
 	r, seed := newRand(t)
 	kills := *killsFlag
-	t.Run("default settings", func(t *testing.T) { killOften(t, r, seed, kills/3, nil) })
+	t.Run("default settings", func(t *testing.T) {
+		longtest.SkipIfQuick(t)
+		killOften(t, r, seed, kills/3, nil)
+	})
 	t.Run("small files", func(t *testing.T) { killOften(t, r, seed+1, kills-kills/3, small) })
 }
 
@@ -36,6 +40,10 @@ func killOften(t *testing.T, r *rand.Rand, seed uint64, kills int, args []string
 		}
 		if r.IntN(5) == 0 {
 			killWhileStarting(t, r, o, &did)
+		}
+		meaningful := w.Counts().Unknown > 0 && did.torn > 0
+		if meaningful && longtest.Quick() {
+			break
 		}
 	}
 	s := start(t, o)

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/base/testutil/nettest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
@@ -201,6 +202,7 @@ func TestLockSignals(t *testing.T) {
 // If the lease cannot be renewed because the server is dead or hung, the command and its
 // descendants are terminated.
 func TestLockLost(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	path := fifo(t)
 	goesOn := lockTelling(t, s.Listen, "z", "--ttl", "3s", "--on-lost", "continue", "--", "sh", "-c", `echo; cat "$0"`, path)
@@ -267,6 +269,7 @@ func fifo(t *testing.T) string {
 
 // If an operator breaks the lock, the command is terminated and the lock is not released again.
 func TestLockBroken(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	c := connect(t, s.Listen)
 	r := lock(t, s.Listen, "x", "y", "--ttl", "3s", "--", "sh", "-c", "echo; sleep 600")
@@ -282,6 +285,7 @@ func TestLockBroken(t *testing.T) {
 
 // A server restart within the lease does not disturb the command.
 func TestLockSurvivesRestart(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
 	path := fifo(t)
@@ -355,6 +359,7 @@ func TestLockWaits(t *testing.T) {
 
 // A server restart does not end a wait.
 func TestLockWaitSurvivesRestart(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	o := framework.ServerConfig{Dir: t.TempDir()}
 	s := start(t, o)
 	c := connect(t, s.Listen)
@@ -402,6 +407,7 @@ func TestLockTogether(t *testing.T) {
 
 // Many processes increment a number in a file under one lock without losing an update.
 func TestLockExcludes(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	file := filepath.Join(t.TempDir(), "file")
 	const clients, times = 4, 5

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )
@@ -39,6 +40,7 @@ func doLines(t *testing.T, c *wire.Conn, lines string) {
 }
 
 func TestLockHistoryEndedBy(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	c := connect(t, start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--partitions", "4"}}).Listen)
 	// The keys a, b and c make a transaction span partitions.
@@ -73,6 +75,7 @@ func TestLockHistoryEndedBy(t *testing.T) {
 
 // The backups contain versions that record causes: a tombstone, and a lock with a remaining holder.
 func TestLockHistoryEndedByAfterRestore(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	s, dir := start(t, framework.ServerConfig{Dir: t.TempDir()}), t.TempDir()
 	c := connect(t, s.Listen)

@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
 // TestLargeRepliesWithinBudget sends pipelines whose replies together are several times the budget
 // and reads only one of them. That one must be complete and in order.
 func TestLargeRepliesWithinBudget(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--memory-bytes-max", "268435456", "--partitions", "4"}})
 	c := connect(t, s.Listen)
 	value := func(i int) string { return strings.Repeat(strconv.Itoa(i%6), 600<<10) }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/base/testutil/nettest"
 	"kahuna/internal/op"
 	"kahuna/tests/framework"
@@ -209,6 +210,7 @@ func contents(t *testing.T, dir string) map[string]string {
 // TestStopUnderLoad sends SIGTERM while clients write. Running commands complete and nothing is
 // lost.
 func TestStopUnderLoad(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	r, seed := newRand(t)
 	w := durability.New("", 16, seed)
 	o := framework.ServerConfig{Dir: t.TempDir(), Args: small}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/workload"
 )
@@ -12,6 +13,7 @@ import (
 // Delayed requests spare the later holds of their owner. Without tokens they do not, and the checker
 // of the fault campaign notices.
 func TestDelayedRequestsOfReusedOwners(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	for prefix, noTokens := range map[string]bool{"tokens": false, "control": true} {
 		w := workload.New(prefix, 1)

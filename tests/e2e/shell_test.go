@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 )
 
@@ -22,6 +23,7 @@ func prints(t *testing.T, s *framework.Server, want string, wantCode int, args .
 }
 
 func TestShellCommands(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s := start(t, framework.ServerConfig{Dir: t.TempDir()})
 	prints(t, s, "30000\n30000\n", 0, "lock", "a", "--", program, "lease", "--", "printenv", "KAHUNA_LOCK_TTL_MS", "KAHUNA_LEASE_TTL_MS")
 	t.Run("lease", func(t *testing.T) { shellLease(t, s) })

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 	"kahuna/tests/framework/wire"
@@ -90,6 +91,7 @@ func (s *sites) awaitLeader(name string) {
 }
 
 func TestDocumentedThreeSites(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "Three sites", 3), startSites(t, "east", "west", "north")
 	if reply := do(t, s.conn, "CONFIG", "SET", "leader-zones", "east,,west"); !strings.Contains(reply.Err(), "zone 2 of the list") {
@@ -118,6 +120,7 @@ func TestDocumentedThreeSites(t *testing.T) {
 }
 
 func TestDocumentedTwoSites(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "Two sites", 4), startSites(t, "east1", "east2", "west1", "west2")
 	s.awaitReply(docrun.Commands(blocks[0])[0]...)
@@ -135,6 +138,7 @@ func TestDocumentedTwoSites(t *testing.T) {
 }
 
 func TestDocumentedCopyOfASite(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	blocks, s := docrun.Blocks(t, sitesPage, "One site and a copy", 1), startSites(t, "east")
 	s.sh.Run("kahuna backup latest.kahuna")

@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/tests/framework"
 )
 
 func TestStatus(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

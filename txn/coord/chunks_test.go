@@ -52,6 +52,7 @@ func (w *world) wantKeys(n int) {
 
 func TestTwentyThousandKeys(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	scriptedLarge(t, func(w *world) {
 		ops := make([]op.Op, 20_000)
 		for i := range ops {

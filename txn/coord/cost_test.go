@@ -22,6 +22,7 @@ import (
 // ./txn/coord -run TestCost -v
 func TestCost(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	if !testing.Verbose() {
 		t.Skip("with -v only")
 	}

@@ -23,7 +23,7 @@ import (
 // the same results as single-entry transactions run in commit order on a separate node.
 func TestTransactionsMatchSerialExecution(t *testing.T) {
 	longtest.SkipIfShort(t)
-	for seed := range uint64(8) {
+	for seed := range uint64(longtest.Pick(1, 8)) {
 		dir, alone := disktest.Dir(t), disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
 			n := clustertest.Open(t, clustertest.Config(dir, 4))

@@ -13,6 +13,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -168,10 +169,10 @@ func scripted(t *testing.T, script func(w *world)) {
 	scriptedOn(t, []int{4, 16}, script)
 }
 
-// scriptedOn is scripted with the given partition counts.
+// scriptedOn is scripted with the given partition counts. The quick suite uses only the first.
 func scriptedOn(t *testing.T, numbers []int, script func(w *world)) {
 	t.Helper()
-	for _, partitions := range numbers {
+	for _, partitions := range longtest.Pick(numbers[:1], numbers) {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
 			dir := disktest.Dir(t)
 			synctest.Test(t, func(t *testing.T) {

@@ -222,6 +222,9 @@ func TestContendersCommitHoweverLongTheyQueue(t *testing.T) {
 	longtest.SkipIfShort(t)
 	for name, keys := range map[string][]string{"one partition": {"a"}, "two partitions": {"a", "b"}} {
 		t.Run(name, func(t *testing.T) {
+			if len(keys) > 1 {
+				longtest.SkipIfQuick(t)
+			}
 			withCrowd(t, 2, func(w *crowd) {
 				const clients = 100
 				w.work = 400 * time.Millisecond

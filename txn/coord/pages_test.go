@@ -223,6 +223,7 @@ func (p *pagesRun) checkFeed(since op.Timestamp) {
 
 func TestCollectionsAgainstModel(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		p := &pagesRun{t: t, c: c, r: rand.New(rand.NewPCG(1, 2)), model: hashModel{}, past: map[op.Timestamp]hashModel{}}
 		for _, n := range c.Nodes {

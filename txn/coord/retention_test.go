@@ -47,6 +47,7 @@ func withLeastHistory(t *testing.T, fn func(t *testing.T, n *node.Node, w *world
 // everything was overwritten. Open transactions therefore need no GC holds.
 func TestCollectionOfVersionThatALiveSnapshotNeeds(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		a, gone := w.keys[0], w.keys[1]
 		w.must(set(a, "before"), set(gone, "before"))

@@ -125,6 +125,7 @@ func TestRoundTrips(t *testing.T) {
 // script first reads its keys.
 func TestRoundTripsAcrossPartitions(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	withDistantCrowd(t, 2, func(w *crowd) {
 		keys := w.keyOfEachPartition(2)
 		a, b := keys[1], keys[2]
@@ -172,6 +173,7 @@ func TestRoundTripsAcrossPartitions(t *testing.T) {
 // entries, and do not queue for that key.
 func TestRoundTripsUnderLoad(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	const clients, rounds = 50, 8
 	withDistantCrowd(t, 2, func(w *crowd) {
 		keys := w.keyOfEachPartition(2)

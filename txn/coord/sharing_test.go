@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
@@ -324,6 +325,7 @@ func TestUnavailablePartitionDoesNotStallOtherJobs(t *testing.T) {
 // A key is unavailable while it has the intent of a transaction whose record is, although its own partition responds.
 // The clients of such keys must not stall those with which they would share a commit.
 func TestUnresolvableIntentDoesNotStallOtherKeys(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for name, run := range map[string]func(w *sharers, node int, key string) error{
 		"jobs": func(w *sharers, node int, key string) error {
 			w.coords[node].Contend("b")
@@ -540,6 +542,7 @@ func TestReceipt(t *testing.T) {
 
 // A node stalls between reading a receipt and its commit, until the sender's cancellation has expired.
 func TestStalledMessageCannotOutliveItsReceipt(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	withSharers(t, func(w *sharers) {
 		m := w.coords[1].NewMessage(1, clustertest.Now(w.t, w.c.Nodes[0]), "a", "a")
 		var stalled atomic.Bool

@@ -181,6 +181,7 @@ func TestCloseDuringCommit(t *testing.T) {
 // becomes unknown.
 func TestStatusWithoutWritesLongAgo(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	withLeastHistory(t, func(t *testing.T, n *node.Node, w *world, kept time.Duration) {
 		reached := true
 		elsewhere := coord.New(n.Router(), asking(w.c, &reached))

@@ -15,6 +15,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
 
@@ -180,11 +181,14 @@ func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
 	since := run("cli TIMESTAMP")
 	holds := "KAHUNA_LOCK_TOKEN=" + run("cli LOCK x me 600000") + " " + run("cli LOCK y me 600000")
 	run("kv set old v")
-	for _, line := range []string{"kv set k v", "kv set fenced v --if-held", "kv watch old --count 1 --since " + since,
+	for i, line := range []string{"kv set k v", "kv set fenced v --if-held", "kv watch old --count 1 --since " + since,
 		"seq next s", "cli INCR n", "backup -",
 		"import redis://" + good + "/1 --db 0"} {
 		bad := stubNode{frozen: true}.listen(t, func(bool) { t.Errorf("%s: the frozen node has got the request", line) })
 		t.Run(strings.Fields(line)[0], func(t *testing.T) {
+			if i > 0 {
+				longtest.SkipIfQuick(t)
+			}
 			env := []string{"KAHUNA_ADDR=" + bad + "," + good, "KAHUNA_LOCK_NAME=x y", holds}
 			ctx, cancel := context.WithTimeout(t.Context(), watchBlock)
 			defer cancel()

@@ -158,6 +158,7 @@ func (a *ageing) costs() map[string]uint64 {
 }
 
 func TestScansDoNotGrowWithThePast(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	withAgeing(t, 24*time.Hour, func(a *ageing) {
 		young := a.costs()
 		for range 30 {
@@ -221,6 +222,7 @@ func (a *ageing) usage() (heap, goroutines int) {
 }
 
 func TestPeriodicJobsLeaveNothingBehind(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	withAgeing(t, 10*time.Minute, func(a *ageing) {
 		large := "SET large " + strings.Repeat("v", 2<<20)
 		for range 8 { // fills the caches of the log, and replaces the first memtables, which are larger

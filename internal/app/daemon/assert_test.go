@@ -58,6 +58,7 @@ func (c *pipeClient) assertion(lock, options string) string {
 }
 
 func TestLockAssert(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	onLayouts(t, func(s *simulated) {
 		for node := range 2 {
 			testAssertedForms(s.dial(node), s.dial(2))
@@ -181,6 +182,7 @@ func testAssertedPipeline(s *simulated, c *pipeClient) {
 // Asserted transactions and the changes of their locks neither fail nor delay each other.
 func TestAssertionsBesideRenewals(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	onLayouts(t, func(s *simulated) {
 		time.Sleep(time.Minute) // The leaders are balanced by then.
 		s.Net.SetFaults(simnet.Faults{Latency: time.Millisecond})

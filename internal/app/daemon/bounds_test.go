@@ -57,6 +57,7 @@ func settingBounds(t *testing.T) map[bound]string {
 // A cluster works with all settings at their lower bounds, and with all at their upper bounds.
 func TestSettingsAtTheirBounds(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	together := map[string]map[string]string{"lower": {}, "upper": {}}
 	for b, value := range settingBounds(t) {
 		if unreachable[b] != "" {

@@ -10,6 +10,7 @@ import (
 	"kahuna/commands"
 	"kahuna/commands/command"
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
@@ -90,6 +91,7 @@ func TestUnlockStopsALockOnALeaseThatArrivesLater(t *testing.T) {
 
 // A client that has closed only its sending half looks like one that has gone.
 func TestHalfClosedClientGetsItsLock(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	withFollower(t, func(s *simulated, c *pipeClient, follower int) {
 		var gone atomic.Bool
 		gone.Store(true)

@@ -131,6 +131,7 @@ func playAlone(t *testing.T, steps []goldenStep) (replies []string) {
 // The golden files have Kahuna's own commands, several clients, and the options that Redis lacks.
 func TestGoldenRepliesDoNotDependOnHints(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for _, name := range strings.Fields("begin collections hashes keys leases locks operators scripting sequences streams transactions wholevalues") {
 		t.Run(name, func(t *testing.T) {
 			steps := loadGolden(t, name)

@@ -11,6 +11,7 @@ import (
 	"kahuna/commands/command"
 	"kahuna/commands/scripttest"
 	"kahuna/internal/app/config"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp/resptest"
 )
 
@@ -86,6 +87,7 @@ func withRandomHints(t *testing.T, test func(s *simulated, below func(int) int))
 
 // No reply depends on the hints of the coordinator. The expected replies are those of single commands on one partition.
 func TestRepliesDoNotDependOnHints(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	steps := dataCommands(t)
 	var want []string
 	simulate(t, config.Default(), 1, func(s *simulated) {

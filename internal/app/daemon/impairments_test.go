@@ -31,7 +31,8 @@ const (
 // TestImpairments checks the bounds on time for lasting faults. tests/cluster has the faults that need real processes.
 func TestImpairments(t *testing.T) {
 	longtest.SkipIfShort(t)
-	for _, row := range slices.Concat(slowDisks(), stalledLeaders(), brokenLinks(), lostZones(), slowTogether(), slowestHealthy(), slowThenDead(), pairs()) {
+	rows := slices.Concat(slowDisks(), stalledLeaders(), brokenLinks(), lostZones(), slowTogether(), slowestHealthy(), slowThenDead(), pairs())
+	for _, row := range longtest.Pick(rows[:1], rows) {
 		t.Run(row.name, row.run)
 	}
 }

@@ -72,6 +72,7 @@ var layoutChanges = map[string]func(s *simulated, l *load){
 // No change to the layout gives a client an error or changes a reply.
 func TestLayoutChangesAreInvisible(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for name, change := range layoutChanges {
 		t.Run(name, func(t *testing.T) {
 			cfg := config.Default()

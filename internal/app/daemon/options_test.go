@@ -30,6 +30,9 @@ func TestOptionsTogether(t *testing.T) {
 		{seed: 3, nodes: 3, partitions: 4},
 	} {
 		t.Run(fmt.Sprintf("%d nodes, %d partitions", v.nodes, v.partitions), func(t *testing.T) {
+			if v.partitions > 1 {
+				longtest.SkipIfQuick(t)
+			}
 			if v.nodes > 1 {
 				longtest.SkipIfShort(t)
 			}

@@ -41,6 +41,7 @@ func TestRunQueueTime(t *testing.T) {
 // plans a merge when transactions cross the new border.
 func TestBordersFollowTheWorkload(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	simulate(t, configWith(t, "merge-after-ms", "30000"), 1, func(s *simulated) {
 		var log logtest.Buffer
 		began := time.Now()

@@ -223,6 +223,7 @@ func TestDeclaredValues(t *testing.T) {
 
 func TestReplicationFactorChanges(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	simulate(t, configWith(t, "partitions", "2"), 7, func(s *simulated) {
 		s.expectStatus(0, health.Healthy, "run CONFIG SET replication-factor 5")
 		s.expect(0, "must be between 1 and 9", "CONFIG SET replication-factor 10")
@@ -270,6 +271,7 @@ func TestReplicationFactorIsLoweredWithNodeDown(t *testing.T) {
 // Release 1.1.0 cannot read a cluster state with more than five meta voters.
 func TestMetaGroupGrowsOnlyAtVersion3(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	simulate(t, configWith(t), 0, func(s *simulated) {
 		s.Version = op.V2
 		for i := range s.servers {

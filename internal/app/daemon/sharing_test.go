@@ -28,6 +28,7 @@ const (
 // Contended transactions of all nodes share commits. The tags {a} and {b} are in two partitions. The parts
 // share their cluster, which costs more to start than to test.
 func TestContendedTransactions(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	cfg := config.Default()
 	cfg.Partitions = 4
 	simulate(t, cfg, 3, func(s *simulated) {
@@ -303,6 +304,7 @@ func TestShutdownEndsSharedCommits(t *testing.T) {
 // them must still finish.
 func TestTransactionsStarveNoCommand(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	cfg := config.Default()
 	cfg.Partitions = 2
 	simulate(t, cfg, 3, func(s *simulated) {

@@ -62,6 +62,7 @@ func sizeAfter(s *simulated, commands string, times int) int64 {
 
 func TestSizingTable(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	page, err := os.ReadFile("../../../docs/operations/sizing.md")
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,9 @@ import (
 func onLayouts(t *testing.T, test func(s *simulated)) {
 	for _, partitions := range []int{1, 4} {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
+			if partitions == 1 {
+				longtest.SkipIfQuick(t)
+			}
 			cfg := config.Default()
 			cfg.Partitions = partitions
 			simulate(t, cfg, 3, func(s *simulated) {
@@ -40,6 +43,7 @@ func (c *pipeClient) loadScript(body string) string {
 // The parts share their clusters, which cost more to start than to test.
 func TestPipelinedTransactions(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	onLayouts(t, func(s *simulated) {
 		testSharedCommits(s)
 		testSameAsSeparateCommands(s)

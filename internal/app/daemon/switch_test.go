@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 )
@@ -52,6 +53,7 @@ func TestRecoveryTimeOfSentinelClients(t *testing.T) {
 }
 
 func TestFullNodeForwardsWrites(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	simulate(t, sentinelConfig(), 0, func(s *simulated) {
 		var free [3]atomic.Uint64
 		s.tune = func(i int, c *node.Config) {

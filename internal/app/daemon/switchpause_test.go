@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/redis/resp"
@@ -53,6 +54,7 @@ func (s *simulated) repeatUntilSwitch(switched <-chan struct{}, pipeline ...stri
 
 // A write that takes effect without its reply would be applied again at the new master.
 func TestPlannedSwitchLeavesNoWriteUnanswered(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	stop := func(s *simulated) { s.stop(0) }
 	drain := func(s *simulated) { s.keep(1, "NODE DRAIN n0") }
 	for name, c := range map[string]struct {
@@ -136,6 +138,7 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 }
 
 func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for _, answers := range []bool{true, false} {
 		withMaster(t, time.Millisecond, func(s *simulated) {
 			s.dialSentinel(2).do(askMaster)

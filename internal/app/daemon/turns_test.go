@@ -72,6 +72,7 @@ func TestConsumerIsUnblockedWhileItWaitsForItsTurn(t *testing.T) {
 // A fenced commit has an intent on the key and checks the lock. Its rivals have one on the lock and need the key.
 func TestFencedCommitBesideTransactionsThatExtend(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	simulate(t, configWith(t, "partitions", "2"), 3, func(s *simulated) {
 		time.Sleep(time.Minute) // The leaders are balanced by then.
 		s.Net.SetFaults(simnet.Faults{DelayMax: 2 * time.Millisecond})
@@ -114,6 +115,7 @@ func betweenDistantSites(t *testing.T, test func(s *simulated, leader int)) {
 
 // A writer gives a transaction more time only if it is the cluster that holds the transaction up.
 func TestStalledTransactionHasNoGrace(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for name, stall := range map[string]func(s *simulated, c *pipeClient){
 		"hung client": func(*simulated, *pipeClient) {},
 		"polling client": func(_ *simulated, c *pipeClient) {
@@ -145,6 +147,7 @@ func TestStalledTransactionHasNoGrace(t *testing.T) {
 
 // A library that times out sends its write again, whereas a shell pipe closes its connection at once.
 func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		c := s.dial(leader)
 		const script = "EVAL return(redis.call('INCR',KEYS[1])) 1 k"
@@ -165,6 +168,7 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 }
 
 func TestWriterGetsTheWholeGraceOrNone(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	betweenDistantSites(t, func(s *simulated, leader int) {
 		const named = "CLIENT SETINFO LIB-NAME "
 		type bounds struct{ least, most time.Duration }

@@ -31,6 +31,7 @@ var churnSeeds = flag.Int("churn-seeds", 1, "number of seeds of TestChurn")
 // change. Afterwards every increment is applied once and all replicas are equal.
 func TestChurn(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	done := map[string]int{}
 	for seed := uint64(1); seed <= uint64(*churnSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -122,6 +122,7 @@ func TestLeadersLeaveSlowDisk(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			if tc.partitions > 1 {
 				longtest.SkipIfShort(t)
+				longtest.SkipIfQuick(t)
 			}
 			runImpaired(t, tc.partitions, func(t *testing.T, c *impaired) {
 				slow := c.AwaitLeader(fsm.Meta)
@@ -196,6 +197,7 @@ func TestBalancerAvoidsSlowDisk(t *testing.T) {
 // The preferred node has a slow disk for five of every ten seconds. Its leaders leave once, and return after the end.
 func TestAlternatingDiskDoesNotFlap(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	runImpaired(t, 1, func(t *testing.T, c *impaired) {
 		c.prefer("z0", "z1")
 		c.expectLeader(0, 5*time.Second)
@@ -320,6 +322,7 @@ func TestLeaderStaysIfOthersAreNoBetter(t *testing.T) {
 
 // A node in the preferred zone is cut off for too short a time to count as unreachable.
 func TestDeposedLeaderWaitsLongerEachTime(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	runImpaired(t, 1, func(t *testing.T, c *impaired) {
 		c.prefer("z0", "z1")
 		c.expectLeader(0, 5*time.Second)

@@ -328,6 +328,7 @@ func TestNodeThatMissedAMerge(t *testing.T) {
 // the partition has moved away and been merged. The write must not run again.
 func TestInDoubtWriteBeforeMerge(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

@@ -17,6 +17,7 @@ import (
 // merging disabled, the partitions stay.
 func TestAutomaticMerge(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for _, after := range []time.Duration{30 * time.Second, 0} {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
@@ -101,6 +102,7 @@ func TestAutomaticSplit(t *testing.T) {
 // Waits for a core saturate the leader for a while. The split that they cause is undone although the load stays.
 func TestSplitIsUndoneAfterTheWaits(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		const crowdedFor = 100 * time.Second
 		c, began := clustertest.New(t, disktest.Dir(t), 3, 1, 1), time.Now()

@@ -58,6 +58,7 @@ func TestWritesRefusedOnLowDisk(t *testing.T) {
 // deletions.
 func TestExpiryFreesFullDisk(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		var free atomic.Uint64

@@ -56,6 +56,7 @@ func readAt(t *testing.T, n *node.Node, key string, at op.Timestamp) string {
 // each hold still works after the others are released.
 func TestHeldVersionsAreKept(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	withHistory(t, func(t *testing.T, n *node.Node) {
 		h, ctx := n.GC().History(), t.Context()
 		moments := make([]op.Timestamp, 4)
@@ -199,6 +200,7 @@ func TestHoldsAreLimited(t *testing.T) {
 // that has a replica of it.
 func TestPartitionWithoutQuorumDoesNotBlockGC(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)

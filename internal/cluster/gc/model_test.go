@@ -50,7 +50,7 @@ func (k *versionModel) at(key string, at op.Timestamp) string {
 // read must be correct or report "collected", and the latter never within the retention or a hold.
 func TestHistoricalReadsAgainstModel(t *testing.T) {
 	longtest.SkipIfShort(t)
-	for seed := range uint64(2) {
+	for seed := range uint64(longtest.Pick(1, 2)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withHistory(t, func(t *testing.T, n *node.Node) {
 				historicalReadsAgainstModel(t, n, rand.New(rand.NewPCG(seed, 77)))

@@ -59,7 +59,7 @@ func TestRevocationReleasesOnlyWhatIsAttached(t *testing.T) {
 func TestLargeRevocationIsOneCommitDespiteAHotKey(t *testing.T) {
 	longtest.SkipIfShort(t)
 	names := 2500
-	if !testing.Short() {
+	if !longtest.Quick() {
 		names = 10_000
 	}
 	run(t, 1, 4, func(t *testing.T, w *world) {

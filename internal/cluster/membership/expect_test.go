@@ -86,6 +86,9 @@ func TestBootstrapInAnyOrder(t *testing.T) {
 	} {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprint(name, " ", seed), func(t *testing.T) {
+				if name != "same list" {
+					longtest.SkipIfQuick(t)
+				}
 				tune := func(i int, cfg *node.Config) { cfg.Join = addresses(lists[i]...) }
 				runExpecting(t, len(lists), seed, tune, func(t *testing.T, c *clustertest.Cluster) {
 					r := rand.New(rand.NewPCG(seed, 3))

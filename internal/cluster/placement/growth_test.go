@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -158,7 +159,7 @@ func TestGrowth(t *testing.T) {
 		{27, 1, 40 * time.Minute, 0.7},
 	} {
 		var reached []float64
-		for seed := range uint64(5) {
+		for seed := range uint64(longtest.Pick(1, 5)) {
 			name := fmt.Sprintf("%d nodes of %d cores, seed %d", test.nodes, test.cores, seed)
 			w := &writers{demand: 100, cores: test.cores}
 			c := grown(t, seed, test.nodes, w)

@@ -390,6 +390,7 @@ func TestBurstsKeepTheirSplit(t *testing.T) {
 // thresholds.
 func TestBordersDoNotOscillate(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	made := map[string]int{}
 	for seed := range uint64(*seeds) {
 		rnd := rand.New(rand.NewPCG(seed, 5))

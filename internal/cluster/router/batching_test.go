@@ -111,6 +111,7 @@ func TestWritesToADistantQuorumOverlap(t *testing.T) {
 // The partitions that a node leads confirm their leadership for a read together.
 func TestReadOfManyPartitionsTakesFewRoundTrips(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	const partitions, roundTrip = 24, 20 * time.Millisecond
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {

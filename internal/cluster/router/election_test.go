@@ -69,6 +69,7 @@ func keepWriting(t *testing.T, n *node.Node, writes []op.Op, interval time.Durat
 // The time from the failure of the meta leader's node to a write on every partition is that of
 // detection plus a few round trips. The bounds leave no room for a retry that waits for a timer.
 func TestFailoverTime(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for _, partitions := range []int{1, 64} {
 		t.Run(fmt.Sprint(partitions, " partitions"), func(t *testing.T) {
 			if partitions > 1 {

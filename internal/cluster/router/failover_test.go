@@ -87,6 +87,7 @@ func changeLeaders(t *testing.T, c *clustertest.Cluster, cut bool) {
 // the timeout.
 func TestUnsentWriteIsNotUncertain(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 4, 4, 3)

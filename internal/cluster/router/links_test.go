@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -170,6 +171,9 @@ func TestEveryNodeServesDespiteBrokenLinks(t *testing.T) {
 		"star":                 {5, func(from, to int) bool { return from != 4 && to != 4 }},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "both ways" {
+				longtest.SkipIfQuick(t)
+			}
 			withLinkLoad(t, c.nodes, func(l *linkLoad) {
 				before := l.replicas()
 				l.cut(c.broken)

@@ -39,7 +39,7 @@ func TestLatencyUnderLoad(t *testing.T) {
 			}
 		}
 	}
-	for _, p := range points {
+	for _, p := range longtest.Pick(points[:1], points) {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
 			c := p.open(t, dir)

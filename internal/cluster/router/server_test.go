@@ -45,6 +45,7 @@ func overFrames(t *testing.T, fn func(t *testing.T, c *clustertest.Cluster, lead
 // Any node can read large values, many per call or from many callers that share messages.
 func TestLargeReadsThroughAnotherNode(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	overFrames(t, func(t *testing.T, c *clustertest.Cluster, leader int) {
 		var reads []op.Op
 		for i := range 8 {

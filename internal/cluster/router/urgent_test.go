@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
@@ -124,6 +125,7 @@ func TestRenewalsOvertakeOtherWrites(t *testing.T) {
 
 // The logs of all groups share a sync, so an entry can take two of them, and a write two entries.
 func TestSlowSyncsEverywhereFailNoWrite(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for _, partitions := range []int{1, 3} {
 		withDisks(t, partitions, func(t *testing.T, c *clustertest.Cluster, d *disks) {
 			for id := range partitions {

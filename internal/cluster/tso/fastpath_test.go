@@ -85,6 +85,7 @@ func TestDeposedLeaderCannotEnableFastPath(t *testing.T) {
 // one order.
 func TestFastPathKeepsOrderAcrossLeaderChanges(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	overFakes(t, func(t *testing.T, c *clustertest.Cluster, lead func(uint32, int)) {
 		began := time.Now()
 		stop := make(chan struct{})

@@ -22,8 +22,9 @@ import (
 
 // onOldCluster runs a test on a cluster at each version below op.Oldest. The cluster has a key, and
 // nodes 0 to 2 are running. A node that the test opens is configured as in production.
+// The quick suite uses only the first version.
 func onOldCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
-	for old := range op.Oldest {
+	for old := range longtest.Pick(1, op.Oldest) {
 		dir := disktest.Dir(t)
 		synctest.Test(t, func(t *testing.T) {
 			c := &cluster{Cluster: clustertest.New(t, dir, 4, 2, 1), dir: dir, old: old}

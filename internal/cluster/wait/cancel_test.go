@@ -19,6 +19,7 @@ import (
 // the grant's delivery.
 func TestCancelRacesWithRemoteGrant(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for what, waited := range map[string]time.Duration{"direct call": time.Second, "subscription": 7 * time.Second} {
 		t.Run(what, func(t *testing.T) { cancelDuringGrant(t, waited) })
 	}

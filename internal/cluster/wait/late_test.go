@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/wait"
 	"kahuna/internal/net/rpc"
@@ -73,6 +74,9 @@ func TestAnsweredWaitNeverRunsAgain(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "two elections" {
+				longtest.SkipIfQuick(t)
+			}
 			clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 				for _, granted := range []bool{true, false} {
 					for holdBack := range 2 {

@@ -225,6 +225,7 @@ func TestWaitWithoutQuorumEnds(t *testing.T) {
 // clients or their node go away.
 func TestManyRemoteWaiters(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		at := c.AwaitLeader(1)
 		near, far := (at+1)%3, (at+2)%3

@@ -200,6 +200,7 @@ func (m *member) propose(from, to int) {
 // returns far behind and catches up through a snapshot stream.
 func TestRaftOverTCP(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	members := startMembers(t, 3)
 	first := leaderOf(t, members...)
 	first.propose(0, 1000)

@@ -62,6 +62,7 @@ func costOfChanges(t testing.TB, kind op.Type, n int) (reads, bytes float64) {
 
 func TestCostAtAMillion(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for _, kind := range []op.Type{op.TypeList, op.TypeSortedSet} { // hashes and sets use the tree as the latter does
 		fewReads, fewBytes := costOfChanges(t, kind, 1000)
 		reads, bytes := costOfChanges(t, kind, 1_000_000)
@@ -151,7 +152,7 @@ func TestBytesPerJob(t *testing.T) {
 		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100, 1964},
 		{"ZADD in order, ZPOPMIN", op.TypeSortedSet, zaddInOrder, zpop, 100_000, 3231},
 	} {
-		if testing.Short() && c.backlog > 1000 {
+		if (testing.Short() || longtest.Quick()) && c.backlog > 1000 {
 			continue
 		}
 		if got := queueBytes(t, c.kind, c.backlog, c.push, c.pop); got != c.want {

@@ -348,9 +348,9 @@ func TestPagesOfBothVersionsMix(t *testing.T) {
 	}
 }
 
-// scaled returns the size of a test, which is smaller under -short.
+// scaled returns the size of a test, which is smaller under -short and in the quick suite.
 func scaled(full, short int) int {
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		return short
 	}
 	return full

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
@@ -415,9 +416,9 @@ func AppendEntry(dst []byte, e *Entry) []byte {
 	return AppendRequestIDs(dst, e.RequestIDs)
 }
 
-// seeds returns how many seeds a randomized test runs: all, or a sixth of them under -short.
+// seeds returns how many seeds a randomized test runs: all, or a sixth of them under -short and in the quick suite.
 func seeds(all uint64) uint64 {
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		return (all + 5) / 6
 	}
 	return all

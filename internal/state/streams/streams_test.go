@@ -276,6 +276,7 @@ func costs(t *testing.T, n int) map[string]cost {
 // A thousand times the rows add two or three levels to each tree, and nothing else.
 func TestCostAtAMillion(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	few := costs(t, 1000)
 	for name, many := range costs(t, 1_000_000) {
 		t.Logf("%s: %.1f at a thousand, %.1f at a million", name, few[name], many)

@@ -308,7 +308,7 @@ func TestAgainstModel(t *testing.T) {
 	var level uint64
 	var files int
 	steps := 300
-	if testing.Short() {
+	if testing.Short() || longtest.Quick() {
 		steps = 120
 	}
 	for step := range steps {

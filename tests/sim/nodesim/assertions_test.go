@@ -17,6 +17,7 @@ var assertionSeeds = flag.Int("assertion-seeds", 3, "number of seeds of TestAsse
 
 // No write of a transaction with LOCKASSERT lands outside its holds, while nodes fail and partitions change.
 func TestAssertions(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	eachSeed(t, *assertionSeeds, func(t *testing.T, seed uint64) {
 		if found := assertUnderFaults(t, seed, false); len(found) > 0 {
 			t.Error(workload.Summary(found))
@@ -26,6 +27,7 @@ func TestAssertions(t *testing.T) {
 
 func TestAssertionBeforeItsTransactionIsCaught(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	for seed := range uint64(10) { // A bug need not show in every run.
 		if strings.Contains(strings.Join(assertUnderFaults(t, seed+1, true), "\n"), "outside the hold") {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/state/fsm"
@@ -35,6 +36,7 @@ const (
 // Pipelines, MULTI, scripts and interactive transactions that contend for a few keys, over RESP sessions
 // on all nodes, are strictly serializable and keep the order of each connection while nodes are killed.
 func TestContention(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	eachSeed(t, *contentionSeeds, func(t *testing.T, seed uint64) {
 		load, found := contend(t, seed)
 		if len(found) > 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/tests/sim/fakegroup"
@@ -24,6 +25,7 @@ var lockMinimums = workload.Counts{"LOCK done": 100, "LOCK refused": 20, "LOCKEX
 // Every change of a lock is explained by a request that is open or uncertain, however late the requests
 // between nodes arrive, and through changes of leader, splits, merges and restarts.
 func TestLockChanges(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	eachSeed(t, *lockSeeds, func(t *testing.T, seed uint64) {
 		load, found := changeLocks(t, seed)
 		if len(found) > 0 {

@@ -28,13 +28,18 @@ var (
 	seedFlag  = flag.Uint64("seed", 0, "run only this seed")
 )
 
+// quickSeed is the first seed whose cluster has only three nodes.
+const quickSeed = 2
+
 // eachSeed makes the test parallel, and runs the seeds from 1 to n as parallel subtests. It runs only the first
-// under -short, and only the seed of -seed if there is one.
+// under -short, and only the seed of -seed if there is one. The quick suite runs only quickSeed.
 func eachSeed(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 	t.Parallel()
 	first, last, test := uint64(1), uint64(n), t.Name()
 	if testing.Short() {
 		last = 1
+	} else if longtest.Quick() {
+		first, last = quickSeed, quickSeed
 	}
 	if *seedFlag > 0 {
 		first, last = *seedFlag, *seedFlag
@@ -70,6 +75,7 @@ func TestNodes(t *testing.T) {
 // The same holds over fake groups, in many short runs.
 func TestNodesOverFakeGroups(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	var mu sync.Mutex
 	sums := workload.Counts{}
 	t.Cleanup(func() {

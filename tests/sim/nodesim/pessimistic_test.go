@@ -170,6 +170,7 @@ func (w *world) compete(first int, rivals ...rival) (conflicts []string, writes 
 
 func TestPessimisticTransactionsAndWritersTakeTurns(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	onHealthyClusters(t, time.Second, func(t *testing.T, w *world) {
 		check := func(first int, rivals ...rival) {
 			conflicts, writes := w.compete(first, rivals...)
@@ -203,6 +204,7 @@ func TestWritersIgnoreLocksWithoutAWait(t *testing.T) {
 }
 
 func TestWritersWaitForOneSecond(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	bystanders := []string{
 		"GET a", "MGET a b c", "EVAL return(redis.call('GET',KEYS[1])) 1 a", "LOCK a me 5000 | LOCKEXTEND a me 5000 | UNLOCK a me",
 		"INCR c", "INCR {a}free", "INCR invoice", "EVAL " + incrementBoth + " 2 c {a}free", "MULTI | GET a | INCR c | EXEC",
@@ -246,6 +248,7 @@ func TestWritersWaitForOneSecond(t *testing.T) {
 }
 
 func TestWaitForLocksMayExceedTheRequestTimeout(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	onHealthyClusters(t, 20*time.Second, func(t *testing.T, w *world) {
 		holder := w.session(0)
 		for i, r := range rivals {

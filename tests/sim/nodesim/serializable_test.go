@@ -30,6 +30,9 @@ func TestNodeIsStrictlySerializable(t *testing.T) {
 		direct     bool
 	}{{1, true, false}, {1, false, true}, {16, true, true}, {16, true, false}, {16, false, true}} {
 		t.Run(fmt.Sprintf("%d partitions, single entry %v, direct %v", way.partitions, way.single, way.direct), func(t *testing.T) {
+			if !way.single || !way.direct {
+				longtest.SkipIfQuick(t)
+			}
 			t.Parallel()
 			dir := t.TempDir()
 			var load *workload.Workload

@@ -52,6 +52,7 @@ func (b bound) check(c cost) error {
 
 func TestCostDoesNotGrow(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	const seconds = 5
 	var small cost
 	run(t, shape{nodes: smallNodes, partitions: smallNodes}, func(c *cluster) { small = c.idle(seconds) })

@@ -19,6 +19,7 @@ import (
 // polls all others. The cases share a cluster, and each leaves it healthy.
 func TestViewsFollowTheSummary(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	run(t, shape{nodes: 15, partitions: 15}, func(c *cluster) {
 		for _, test := range []func(*cluster){stoppedNode, stuckReplica, linkToMetaLeader, linkToRemoteLeader, stoppedMetaLeader, isolatedNode} {
 			test(c)

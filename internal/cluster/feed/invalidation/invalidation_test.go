@@ -201,6 +201,7 @@ func TestStalenessBound(t *testing.T) {
 // The bound also holds under network partitions, including one-way cuts.
 func TestStalenessBoundUnderPartitions(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	for seed := range 2 {
 		clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
 			w := newKeyWorld(t, c)
