@@ -1079,6 +1079,17 @@ def watched(server: Server) -> list[tuple[str, list[str]]]:
     return [(c.address, sorted(c.watches.values())) for c in server.connections if c.open]
 
 
+class WatchStarts(unittest.TestCase):
+    @simulated
+    async def test_only_a_burst_starts_on_the_shared_connection(self, client: Client, server: Server) -> None:
+        server.on("TIMESTAMP", 50)
+        await start_watches(client, "a", "b", "c")
+        await start_watches(client, "d")
+        starts = {add[3]: add[5:] for add in server.received("KWATCH ADD")}
+        self.assertEqual(starts, {"a": ["50"], "b": ["50"], "c": [], "d": ["50"]})
+
+
+@mock.patch("kahuna._watch._OWN_STARTS_MAX", 0)  # every watch starts as in a burst
 class Watches(unittest.TestCase):
     @simulated
     async def test_idle_watches_share_one_connection_and_one_read(self, client: Client, server: Server) -> None:

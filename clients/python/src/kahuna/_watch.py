@@ -15,6 +15,7 @@ from .errors import UnavailableError, UncertainError
 _BLOCK = Wait("BLOCK", math.inf)
 # A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
 _SHARED_PREFIX_MAX = 64 << 10
+_OWN_STARTS_MAX = 2  # how many watches at a time ask for the present on a connection of their own
 
 
 class WatchingPool(Pool):
@@ -23,6 +24,7 @@ class WatchingPool(Pool):
     def _reset_tasks(self) -> None:
         self._multiplexer: Multiplexer | None = None  # the last one that was started
         self._watch_mutex = threading.RLock()  # guards that field, and is the mutex of each multiplexer
+        self.own_starts: set[Watch] = set()
 
     def after_fork(self) -> None:
         inherited = self._multiplexer
@@ -89,6 +91,10 @@ class Watch:
 
     async def next_page(self) -> list[Any]:
         """Return the next entries of the change feed, which may be none."""
+        # The start should not wait for a large page or a silent connection, because the watch would miss the writes of
+        # that time. Only a burst of new watches, which would open many connections, starts on the shared one.
+        if self._cursor.position is None and len(self._pool.own_starts) < _OWN_STARTS_MAX:
+            await self._start()
         pauses = backoff()
         fresh = False
         while len(self._prefix) <= _SHARED_PREFIX_MAX:
@@ -106,6 +112,17 @@ class Watch:
             await self._scope.wait(min(next(pauses), self._cursor.deadline - _clock.now()))
         return await self._poll()
 
+    async def _start(self) -> None:
+        """Move the cursor to the present."""
+        request = Request(self._pool, self._scope)
+        self._pool.attach()
+        try:
+            self._pool.own_starts.add(self)
+            self._cursor.position = encode(await request.run(Effect.READ, *self._poll_command()))
+        finally:
+            self._pool.own_starts.discard(self)
+        self._cursor.reached = True
+
     def _poll_command(self) -> list[bytes]:
         if self._cursor.position is None:
             return [b"TIMESTAMP"]
@@ -114,10 +131,10 @@ class Watch:
     async def _poll(self) -> list[Any]:
         """Wait for a page for one slice, on a connection of its own."""
         cursor = self._cursor
+        if cursor.position is None:
+            await self._start()
         self._poller = self._poller or Request(self._pool, self._scope)
         self._poller.reached = cursor.reached
-        if cursor.position is None:
-            cursor.position = encode(await self._poller.run(Effect.READ, *self._poll_command()))
         page: list[Any]
         position, page = await self._poller.run(
             Effect.READ, *self._poll_command(), deadline=math.inf, wait=_BLOCK, new_options=self._filters
