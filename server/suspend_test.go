@@ -332,3 +332,28 @@ func TestShutdown(t *testing.T) {
 		})
 	}
 }
+
+func TestInputEndsASuspension(t *testing.T) {
+	h := &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
+		if string(cmds[0].Args[0]) != "IDLE" {
+			return basic(s, ctx, cmds, w)
+		}
+		began := time.Now()
+		s.resume = func(_ context.Context, w *resp.Writer) bool {
+			w.SimpleString(time.Since(began).String())
+			return true
+		}
+		s.info.OnInput(s.info.Suspend(func(error) {}))
+		return true
+	}}
+	simulate(t, Config{}, h, func(t *testing.T, _ *running, ln *pipeListener) {
+		c := ln.dial()
+		defer c.Close()
+		c.send(t, "IDLE\r\n")
+		time.Sleep(time.Second)
+		c.send(t, "PING\r\n")
+		c.expect(t, "+1s\r\n+PONG\r\n")
+		c.send(t, "IDLE\r\n*1\r\n$4\r\nPI")
+		c.expect(t, "+0s\r\n")
+	})
+}

@@ -224,7 +224,7 @@ func slowWatch(s *scenario) {
 	if first != want[0] {
 		s.Fatalf("the first commit is %q, want %q", first, want[0])
 	}
-	page := p.intercept("KCHANGES")
+	page := p.intercept("KWATCH ADD")
 	rest := s.agent.start(request{Op: "pull", On: watch, Count: len(want) - 1})
 	s.caught(page).client.Close()
 	if got := s.await(rest, "").Value; got != strings.Join(want[1:], "\n") {
@@ -239,7 +239,7 @@ func slowWatch(s *scenario) {
 	s.expect(request{Op: "pull", On: resumed, Count: 1}, want[commits/2+1])
 
 	// A cluster keeps at least ten minutes of history, so the proxy gives the reply for a later time.
-	page = p.intercept("KCHANGES")
+	page = p.intercept("KWATCH ADD")
 	behind := s.agent.start(request{Op: "pull", On: watch, Count: 1})
 	s.caught(page).reject("ERR the history after " + at + " was collected: SINCE is too old")
 	s.await(behind, collected)

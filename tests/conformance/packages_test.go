@@ -189,9 +189,19 @@ func main() {
 func TestFencingExample(t *testing.T) {
 	t.Parallel()
 	example := docrun.Blocks(t, "../../docs/guide/transactions.md", "Fencing a transaction", 1)[0] + "print(r.xlen('bills'))\n"
+	runPythonExample(t, "fencing.py", example, "1\n")
+}
+
+func TestWatchSetExample(t *testing.T) {
+	t.Parallel()
+	example := docrun.Blocks(t, "../../docs/guide/writing-a-client.md", "Many watches on one connection", 1)[0]
+	runPythonExample(t, "watchset.py", example, "flags/beta on\n")
+}
+
+func runPythonExample(t *testing.T, file, example, want string) {
 	for _, in := range installed(t, pythons) {
 		code := strings.ReplaceAll(example, documentedAddr, startServer(t, t.TempDir()).Listen)
-		if output, err := run(in.dir, in.interpreter, in.write(t, "fencing.py", code)); err != nil || output != "1\n" {
+		if output, err := run(in.dir, in.interpreter, in.write(t, file, code)); err != nil || output != want {
 			t.Errorf("%s: got %q, %v", in.name, output, err)
 		}
 	}

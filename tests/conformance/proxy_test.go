@@ -161,11 +161,11 @@ func (p *proxy) setFilter(filter func(command) (forward bool)) {
 	p.filter = filter
 }
 
-// intercept returns a channel that gets the next command with a name, instead of the server.
-func (p *proxy) intercept(name string) <-chan command {
+// intercept returns a channel that gets the next command that begins with some words, instead of the server.
+func (p *proxy) intercept(words string) <-chan command {
 	caught := make(chan command, 1)
 	p.setFilter(func(c command) bool {
-		if c.args[0] != name {
+		if !strings.HasPrefix(strings.Join(c.args, " ")+" ", words+" ") {
 			return true
 		}
 		p.filter = nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"net"
 	"os"
 	"slices"
@@ -44,6 +45,8 @@ const (
 	trialHold = 30 * time.Second
 	// recoveryBound is the time after the end of a fault from which all nodes are as fast as before.
 	recoveryBound = 10 * time.Second
+	// watchLagBound is how much longer than a renewal a watch may stall. It allows for one request that times out.
+	watchLagBound = 6 * time.Second
 	// trialPause is the time between two requests of a client.
 	trialPause  = 500 * time.Millisecond
 	diskReserve = 1 << 30
@@ -69,6 +72,7 @@ type member struct {
 	mu       sync.Mutex
 	renewed  [trialPartitions]time.Time // when the lock in each partition was last renewed
 	outage   time.Duration              // the longest time without a renewal, less trialPause
+	watchLag time.Duration              // the longest time from the reply to a write until its watcher had it
 	refusals []error                    // of writes
 }
 
@@ -153,6 +157,7 @@ func (t *trial) endure(row impairment) {
 		}
 		counters := t.names(fmt.Sprint("counter.", i))
 		clients.Go(func() { t.count(ctx, i, counters) })
+		clients.Go(func() { t.follow(ctx, pool, i) })
 	}
 	time.Sleep(2 * time.Second)
 
@@ -171,6 +176,11 @@ func (t *trial) endure(row impairment) {
 			continue
 		}
 		slowest = max(slowest, outage)
+		m.mu.Lock()
+		if m.watchLag > outage+watchLagBound {
+			t.t.Errorf("a watcher at node %d had a change after %v, although renewals took at most %v", i, m.watchLag, outage)
+		}
+		m.mu.Unlock()
 		if row.outageMax > 0 && outage > row.outageMax {
 			t.t.Errorf("node %d renewed no lock for %v, want at most %v", i, outage, row.outageMax)
 		}
@@ -308,6 +318,36 @@ func (t *trial) count(ctx context.Context, i int, counters []string) {
 			t.t.Errorf("%s went from %d to %d, after %d increments and %d uncertain ones", counters[k], last[k], reply.Int, acked[k], uncertain[k])
 		}
 		last[k] = reply.Int
+	}
+}
+
+// follow watches keys through node i, which it writes one after the other. An idle watch does not poll, so it depends on
+// the notifications between nodes.
+func (t *trial) follow(ctx context.Context, pool *client.Pool, i int) {
+	m, prefix := t.members[i], fmt.Sprint("watched.", i)
+	keys := t.names(prefix)
+	next, stop := iter.Pull2(pool.Watch(ctx, prefix, -1000))
+	defer stop()
+	for k := 0; ctx.Err() == nil; k++ {
+		written := make(chan time.Time)
+		go func() {
+			for clock.Pause(ctx, 3*trialPause) {
+				if _, err := pool.Do(ctx, "SET", fmt.Sprint(prefix, "{", keys[k%trialPartitions], "}", k), "v", "NX"); err == nil {
+					break
+				}
+			}
+			written <- time.Now()
+		}()
+		_, err, _ := next()
+		seen := time.Now()
+		lag := seen.Sub(<-written)
+		if err != nil && ctx.Err() == nil {
+			t.t.Errorf("the watch at node %d has failed: %v", i, err)
+			return
+		}
+		m.mu.Lock()
+		m.watchLag = max(m.watchLag, lag)
+		m.mu.Unlock()
 	}
 }
 

@@ -159,10 +159,13 @@ func testRollingUpgrade(t *testing.T, release string) {
 	}
 	stopClients := sync.OnceFunc(w.Stop)
 	defer stopClients()
+	checkWatches, stopWatches := startWatches(t, nodes)
+	defer stopWatches()
 	// progress makes m the leader of a partition and waits until clients have made more calls.
 	progress := func(m *member) {
 		t.Helper()
 		m.await("OK", "PARTITION", "LEADER", "1", m.name)
+		checkWatches(m)
 		want := len(w.Events()) + 60
 		await(t, func() error {
 			if n := len(w.Events()); n < want {
@@ -195,6 +198,7 @@ func testRollingUpgrade(t *testing.T, release string) {
 	}
 
 	stopClients()
+	stopWatches()
 	client := newClient()
 	defer client.Close()
 	if err := w.Finish(client.Asker(func(try func() error) error { await(t, try); return nil })); err != nil {

@@ -377,3 +377,35 @@ func TestTimeoutSaysWhetherChangesMayBeMissing(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleTopicKeepsNoPage(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		page := f.watch(0)
+		f.confirm(0, 1)
+		settle()
+		f.push(0, 5, 5)
+		if *page != "5 to 5" || f.g.pushed.page != nil {
+			f.t.Errorf("the watcher has %q, and the topic keeps %v", *page, f.g.pushed.page)
+		}
+	})
+}
+
+func TestProgress(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		f.g.s.refresh = time.Minute
+		var got []op.Timestamp
+		progress := func(at op.Timestamp) { got = append(got, at-start) }
+		f.g.s.AwaitChanges(f.t.Context(), &op.Changes{Since: start}, progress, func(op.Outcome) {})
+		var since op.Timestamp
+		late := start.Add(31_000) - start
+		for _, upTo := range []op.Timestamp{1, 2, late} {
+			f.g.notify(notification{missed: true})
+			f.confirm(since, upTo)
+			settle()
+			since = upTo
+		}
+		if len(got) != 2 || got[0] != 1 || got[1] != late {
+			f.t.Errorf("the positions are %v, want 1 and %d", got, late)
+		}
+	})
+}

@@ -1,0 +1,221 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// feedServers are the servers a and b, whose KWATCH and KCHANGES commands the test answers.
+type feedServers struct {
+	t     *testing.T
+	pool  *Pool
+	calls chan feedCall
+	dials atomic.Int64
+	down  atomic.Bool
+}
+
+// feedCall is a command, preceded by the name of its server.
+type feedCall struct {
+	line string
+	conn net.Conn
+}
+
+func (c feedCall) reply(format string, args ...any) {
+	fmt.Fprintf(c.conn, format+"\r\n", args...)
+	synctest.Wait()
+}
+
+// event answers a READ.
+func (c feedCall) event(tag, position int, changes, err string) {
+	c.reply("*1\r\n*4\r\n+%d\r\n:%d\r\n%s\r\n%s", tag, position, changes, err)
+}
+
+const oneChange, noChange, noError = "*1\r\n*3\r\n:15\r\n+k\r\n:1", "*0", "$-1"
+
+func withFeedServers(t *testing.T, test func(f *feedServers)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &feedServers{t: t, calls: make(chan feedCall, 1000)}
+		f.pool = NewPool(Options{Addrs: []string{"a", "b"}, Dial: f.dial})
+		defer f.pool.Close()
+		test(f)
+	})
+}
+
+func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) {
+	if f.down.Load() {
+		return nil, net.ErrClosed
+	}
+	f.dials.Add(1)
+	ours, theirs := net.Pipe()
+	go func() {
+		for in := bufio.NewReader(theirs); ; {
+			args, err := request(in)
+			if err != nil {
+				return
+			}
+			if strings.HasPrefix(args[0], "K") {
+				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
+			} else {
+				io.WriteString(theirs, "+OK\r\n")
+			}
+		}
+	}()
+	return ours, nil
+}
+
+// want returns the next command, which must arrive within 50 ms.
+func (f *feedServers) want(line string) (c feedCall) {
+	f.t.Helper()
+	select {
+	case c = <-f.calls:
+	case <-time.After(50 * time.Millisecond):
+	}
+	if c.line != line {
+		f.t.Fatalf("got the command %q, want %q", c.line, line)
+	}
+	return c
+}
+
+// watch starts a watch, whose consumer stalls until the test takes its result.
+func (f *feedServers) watch(ctx context.Context, prefix string, since int64) <-chan error {
+	results := make(chan error)
+	go func() {
+		for _, err := range f.pool.Watch(ctx, prefix, since) {
+			select {
+			case results <- err:
+			case <-f.t.Context().Done():
+				return
+			}
+		}
+	}()
+	synctest.Wait()
+	return results
+}
+
+// first starts the watch x, and returns the blocked READ.
+func (f *feedServers) first() (<-chan error, feedCall) {
+	x := f.watch(f.t.Context(), "x", 10)
+	f.want("a KWATCH OPEN").reply("+OK")
+	f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
+	return x, f.want("a KWATCH READ 3000")
+}
+
+// interrupt expects a command while a READ is blocked, answers both, and returns the next READ.
+func (f *feedServers) interrupt(line, reply string) feedCall {
+	f.t.Helper()
+	f.want(line).reply("*0\r\n%s", reply)
+	return f.want("a KWATCH READ 3000")
+}
+
+func TestWatchesShareAConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		x, _ := f.first()
+		ctx, cancel := context.WithCancel(f.t.Context())
+		defer cancel()
+		y := f.watch(ctx, "y", 10)
+		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
+		f.want("a KWATCH READ 3000").event(2, 30, oneChange, noError) // x stalls meanwhile.
+		if err := <-y; err != nil {
+			f.t.Fatal(err)
+		}
+		f.want("a KWATCH ADD 3 y SINCE 30").reply(":30")
+		f.want("a KWATCH READ 3000")
+		<-x
+		f.interrupt("a KWATCH ADD 4 x SINCE 20", ":20")
+		cancel()
+		f.interrupt("a KWATCH CANCEL 3", ":1").event(4, 20, noChange, "+ERR the history was collected")
+		if x, y := <-x, <-y; !errors.Is(x, ErrCollected) || !errors.Is(y, context.Canceled) || f.dials.Load() != 1 {
+			f.t.Errorf("the watches ended with %v and %v on %d connections", x, y, f.dials.Load())
+		}
+	})
+}
+
+func TestWatchesLeaveASilentConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		x, read := f.first()
+		for _, part := range []string{"*1", "*4", "+1\r\n:50\r\n*0\r\n$-1"} {
+			time.Sleep(repeatPatience - time.Second)
+			read.reply("%s", part)
+		}
+		f.want("a KWATCH READ 3000")
+		time.Sleep(repeatPatience)
+		f.want("b KWATCH OPEN").reply("+OK")
+		f.want("b KWATCH ADD 1 x SINCE 50")
+		f.pool.Close()
+		if err := <-x; !errors.Is(err, ErrClosed) {
+			f.t.Error(err)
+		}
+	})
+}
+
+func TestTransientErrorMovesASettledConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.first()
+		f.watch(f.t.Context(), "y", 10)
+		f.interrupt("a KWATCH ADD 2 y SINCE 10", "-CLUSTERDOWN")
+		read := f.interrupt("a KWATCH ADD 3 y SINCE 10", ":10")
+		time.Sleep(settleTime)
+		read.event(3, 10, noChange, "+CLUSTERDOWN")
+		f.want("b KWATCH OPEN")
+	})
+}
+
+func TestOnlyAStartedWatchOutlastsAnOutage(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		_, read := f.first()
+		f.down.Store(true)
+		read.conn.Close()
+		began := time.Now()
+		if err := <-f.watch(f.t.Context(), "y", 10); !Unchanged(err) || time.Since(began).Truncate(time.Second) != reachTimeout {
+			f.t.Errorf("a new watch ended after %v with %v", time.Since(began), err)
+		}
+		time.Sleep(time.Minute)
+		f.down.Store(false)
+		time.Sleep(pauseMax)
+		f.want("b KWATCH OPEN").reply("+OK")
+		f.want("b KWATCH ADD 1 x SINCE 10").reply(":10")
+		time.Sleep(settleTime)
+		f.want("b KWATCH READ 3000").conn.Close()
+		f.want("a KWATCH OPEN") // The backoff has started over.
+	})
+}
+
+func TestWatchPollsIfItMust(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.watch(f.t.Context(), "x", 10)
+		f.want("a KWATCH OPEN").reply("-ERR unknown command")
+		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:20\r\n*0")
+		for range pollTime / waitSlice {
+			time.Sleep(waitSlice)
+			f.want("a KCHANGES x SINCE 20 BLOCK 3000").reply("*2\r\n:20\r\n*0")
+		}
+		f.want("a KWATCH OPEN").reply("+OK")
+		f.want("a KWATCH ADD 2 x SINCE 20").reply("-ERR too many watches")
+		f.want("a KWATCH READ 3000")
+		f.want("a KCHANGES x SINCE 20 BLOCK 3000")
+		huge := strings.Repeat("x", sharedPrefixMax+1)
+		f.watch(f.t.Context(), huge, 10)
+		f.want("a KCHANGES " + huge + " SINCE 10")
+	})
+}
+
+func TestOnlyABurstStartsOnTheSharedConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.first()
+		for range ownStartsMax {
+			f.watch(f.t.Context(), "own", 0)
+			f.want("a KCHANGES own")
+		}
+		f.watch(f.t.Context(), "burst", 0)
+		f.want("a KWATCH ADD 2 burst")
+	})
+}

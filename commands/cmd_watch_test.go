@@ -1,0 +1,37 @@
+package commands
+
+import (
+	"strings"
+	"testing"
+
+	"kahuna/commands/command"
+	"kahuna/internal/base/memory"
+)
+
+func TestWatchLimits(t *testing.T) {
+	f := newFixture(command.Limits{FeedWatches: 2})
+	c := f.client(1, 2)
+	defer c.s.Close()
+	pool := memory.NewPool(memory.PoolConfig{Bytes: 1 << 20, AccountBytes: 1 << 20})
+	c.s.Conn.Memory = pool.NewAccount()
+	want := func(line, part string) {
+		t.Helper()
+		if got := c.do(t, line); !strings.Contains(got, part) {
+			t.Errorf("%s: got %q, want %q", line, got, part)
+		}
+	}
+	want("CLIENT INFO", "lib-ver=\n")
+	want("KWATCH OPEN", "OK")
+	pool.SetPressure(true)
+	want("KWATCH ADD a a", ":5")
+	f.WatchCount.Add(10_000)
+	want("KWATCH ADD b b", "-TRYAGAIN")
+	pool.SetPressure(false)
+	want("KWATCH ADD b b", ":5")
+	want("KWATCH ADD c c", "-ERR too many watches on this connection (limit 2)")
+	want("CLIENT INFO", " kwatch=2\n")
+	want("SET a value", "OK")
+	want("KWATCH READ 60000", "value")
+	want("RESET", "RESET")
+	want("KWATCH READ 1", "no watch set")
+}

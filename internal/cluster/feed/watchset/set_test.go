@@ -1,0 +1,211 @@
+package watchset
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/router"
+	"kahuna/internal/op"
+)
+
+// read is a call of AwaitChanges, which the test answers.
+type read struct {
+	ctx      context.Context
+	since    op.Timestamp
+	progress func(op.Timestamp)
+	done     func(op.Outcome)
+}
+
+func (r read) page(bytes int) {
+	r.done(op.Outcome{Result: op.Result{TS: r.since + 1, Items: []op.Item{{Value: make([]byte, bytes)}}}})
+}
+
+type fixture struct {
+	*Set[int]
+	t     *testing.T
+	pool  *memory.Pool
+	lock  sync.Mutex
+	begun []read
+}
+
+func (f *fixture) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome)) {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	f.begun = append(f.begun, read{ctx, o.Since, progress, done})
+}
+
+// reads returns the reads that have begun since its last call.
+func (f *fixture) reads() []read {
+	synctest.Wait()
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	begun := f.begun
+	f.begun = nil
+	return begun
+}
+
+func (f *fixture) wantReads(n int) []read {
+	f.t.Helper()
+	reads := f.reads()
+	if len(reads) != n {
+		f.t.Fatalf("%d reads have begun, want %d", len(reads), n)
+	}
+	return reads
+}
+
+// confirmAll moves all watches to position 20.
+func (f *fixture) confirmAll() (all []read) {
+	for len(all) < f.Len() {
+		for _, r := range f.reads() {
+			r.progress(20)
+			all = append(all, r)
+		}
+	}
+	f.Take(1 << 30)
+	return all
+}
+
+// withSet runs a test on watches at position 10, and checks that Close releases everything.
+func withSet(t *testing.T, poolBytes int64, watches int, test func(f *fixture)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fixture{t: t, pool: memory.NewPool(memory.PoolConfig{Bytes: poolBytes, AccountBytes: poolBytes})}
+		var total atomic.Int64
+		f.Set = New[int](f, f.pool.NewAccount(), &total)
+		for i := range watches {
+			f.Add(fmt.Sprint(i), op.Changes{Since: 10}, i)
+		}
+		test(f)
+		f.Close()
+		if used := f.pool.Stats().UsedBytes; used != 0 || total.Load() != 0 {
+			t.Errorf("a closed set has %d bytes and %d watches", used, total.Load())
+		}
+	})
+}
+
+func TestOnlyAnEndWakesTheReader(t *testing.T) {
+	withSet(t, 1<<30, 1, func(f *fixture) {
+		woken := 0
+		f.Await(f.t.Context(), func(op.Outcome) { woken++ })
+		r := f.wantReads(1)[0]
+		r.progress(20)
+		if e := f.Take(0); woken != 0 || len(e) != 1 || e[0].Outcome.TS != 20 || f.Len() != 1 {
+			f.t.Fatalf("after progress: %d wake-ups, events %v", woken, e)
+		}
+		r.page(1)
+		if e := f.Take(0); woken != 1 || len(e) != 1 || len(e[0].Outcome.Items) != 1 || f.Len() != 0 {
+			f.t.Fatalf("after a page: %d wake-ups, events %v", woken, e)
+		}
+	})
+}
+
+func TestCancelledAwaitFails(t *testing.T) {
+	withSet(t, 1<<30, 0, func(f *fixture) {
+		ctx, cancel := context.WithCancel(f.t.Context())
+		got := make(chan error, 1)
+		f.Await(ctx, func(out op.Outcome) { got <- out.Err })
+		cancel()
+		if err := <-got; !errors.Is(err, router.ErrTryAgain) {
+			f.t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestLateAnswerDoesNotReachAReusedTag(t *testing.T) {
+	withSet(t, 1<<30, 1, func(f *fixture) {
+		old := f.wantReads(1)[0]
+		f.Cancel("0")
+		f.Add("0", op.Changes{Since: 5}, 0)
+		old.progress(20)
+		old.page(1)
+		if e := f.Take(1 << 30); len(e) > 0 || old.ctx.Err() == nil {
+			f.t.Errorf("events %v, and the old read has the error %v", e, old.ctx.Err())
+		}
+	})
+}
+
+func TestPagesWaitWithinTheBudget(t *testing.T) {
+	const watches, pageBytes = 12, 1 << 20
+	for _, poolBytes := range []int64{1 << 30, 3 << 20, 1 << 10} {
+		withSet(t, poolBytes, watches, func(f *fixture) {
+			for _, r := range f.confirmAll() {
+				r.page(pageBytes)
+			}
+			if int64(f.heldBytes) > min(poolBytes, heldBytesMax+pageBytes) {
+				f.t.Fatalf("the set holds %d bytes of a pool of %d", f.heldBytes, poolBytes)
+			}
+			time.Sleep(holdTime + time.Second)
+			f.Cancel("0")
+			f.wantReads(0)
+			if used := f.pool.Stats().UsedBytes; used != 0 {
+				f.t.Fatalf("a client that does not read keeps %d bytes", used)
+			}
+			pages := 0
+			for range watches - 1 {
+				f.Await(f.t.Context(), func(op.Outcome) {})
+				for _, r := range f.reads() {
+					r.page(pageBytes)
+				}
+				for _, e := range f.Take(0) {
+					if e.Outcome.TS == 21 {
+						pages++
+					}
+				}
+			}
+			if pages != watches-1 || f.Len() != 0 {
+				f.t.Errorf("with a pool of %d bytes, %d pages have arrived and %d watches remain", poolBytes, pages, f.Len())
+			}
+		})
+	}
+}
+
+func TestSlowReaderKeepsItsPages(t *testing.T) {
+	withSet(t, 1<<30, 3, func(f *fixture) {
+		for _, r := range f.confirmAll() {
+			r.page(1000)
+		}
+		for range 3 {
+			time.Sleep(holdTime - time.Millisecond)
+			if n := len(f.Take(2000)); n != 1 {
+				f.t.Fatalf("got %d events, want one", n)
+			}
+		}
+	})
+}
+
+func TestWindowFollowsThePages(t *testing.T) {
+	withSet(t, 16*poolBytesPerRead, 100, func(f *fixture) {
+		for _, size := range []int{2, 4, 8, 16} {
+			for _, r := range f.wantReads(size) {
+				r.progress(20)
+			}
+		}
+		for _, r := range f.wantReads(16) {
+			r.page(1 << 20)
+			f.Take(1 << 30)
+		}
+		time.Sleep(time.Second) // Such pages may take that long.
+		f.wantReads(3)
+	})
+}
+
+func TestStalledReadsDoNotHoldBackOthers(t *testing.T) {
+	withSet(t, 1<<30, 100, func(f *fixture) {
+		time.Sleep(stallTime - time.Millisecond)
+		f.wantReads(2)
+		time.Sleep(time.Millisecond)
+		f.wantReads(4)
+		f.pool.SetPressure(true)
+		time.Sleep(10 * stallTime)
+		f.wantReads(0)
+		f.pool.SetPressure(false)
+		time.Sleep(stallTime)
+		f.wantReads(8)
+	})
+}
