@@ -265,6 +265,9 @@ func olderCluster(s *scenario) {
 		renewals := make(chan command, 1)
 		p.setFilter(func(c command) bool {
 			switch {
+			case c.args[0] == "KWATCH":
+				c.reject("ERR unknown command 'KWATCH'")
+				return false
 			case slices.Contains(c.args, "TOKEN"):
 				c.reject(refusal)
 				return false

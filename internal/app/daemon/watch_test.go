@@ -69,6 +69,9 @@ func TestWatchBeginsAfterEarlierWrites(t *testing.T) {
 		}
 		began := time.Now()
 		c.want("PONG", "KWATCH READ 60000", "PING")
+		fmt.Fprint(c, "KWATCH READ 60000\r\n")
+		synctest.Wait()
+		c.do("PING") // This returns the reply to the READ.
 		if took := time.Since(began); took > 0 {
 			c.t.Errorf("a READ delayed the next command by %v", took)
 		}
