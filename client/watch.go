@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 )
 
 // Commit holds the changes of one transaction under a watched prefix. A key appears twice if the
@@ -72,6 +73,9 @@ func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, option
 	}
 	return func(yield func(Commit, error) bool) {
 		cursor := &feedCursor{query: append([]string{prefix}, options.words()...), position: since}
+		if _, bounded := ctx.Deadline(); !bounded {
+			cursor.giveUpAt = time.Now().Add(reachTimeout)
+		}
 		for {
 			entries, err := p.nextPage(ctx, cursor)
 			var page []Commit
@@ -93,14 +97,9 @@ func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, option
 
 // nextPage returns the next changes of a cursor, which may be none, and advances it.
 func (p *Pool) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
-	// The start of a watch should not wait for a large page or a silent connection, because the watch would miss the
-	// writes of that time. Only a burst of new watches, which would open many connections, starts on the shared one.
 	if cursor.position == 0 {
-		select {
-		case p.watches.ownStarts <- struct{}{}:
-			defer func() { <-p.watches.ownStarts }()
-			return p.pollPage(ctx, cursor)
-		default:
+		if err := p.startWatch(ctx, cursor); err != nil {
+			return nil, err
 		}
 	}
 	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {

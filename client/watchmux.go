@@ -15,8 +15,6 @@ const (
 	pollTime = time.Minute
 	// A watch whose prefix exceeds sharedPrefixMax polls, because a server closes the connection of a huge request.
 	sharedPrefixMax = 64 << 10
-	// ownStartsMax is how many watches at a time ask for the present on a connection of their own.
-	ownStartsMax = 2
 )
 
 // errMustPoll tells a watch to read its next page with KCHANGES.
@@ -26,7 +24,9 @@ var errMustPoll = errors.New("the server does not accept this watch on the share
 type feedCursor struct {
 	query    []string // the prefix and the options
 	position int64    // 0 means the present
-	started  bool     // a server has accepted the query
+	started  bool     // a server has replied for the watch
+	// giveUpAt is when the watch fails if it has not started and no server can be reached. Zero means never.
+	giveUpAt time.Time
 }
 
 // command returns the words followed by the query and its position.
@@ -42,20 +42,17 @@ func (f *feedCursor) advance(position int64) { f.position, f.started = position,
 
 // pageRequest is the wait of one watch for its next page. The watchMux owns it while it is among its requests.
 type pageRequest struct {
-	cursor *feedCursor
-	// giveUpAt is when the request fails if the watch has not started and no server can be reached. Zero means never.
-	giveUpAt time.Time
-	done     chan struct{} // closed when the fields below are set
-	entries  []Reply
-	err      error
+	cursor  *feedCursor
+	done    chan struct{} // closed when the fields below are set
+	entries []Reply
+	err     error
 }
 
 // watchMux carries the requests of all watches of a Pool over one connection, and sends them again after a failure. It
 // has that connection only while there are requests. A watch has no request while its consumer works on a page, so a
 // consumer that stalls costs nothing.
 type watchMux struct {
-	pool      *Pool
-	ownStarts chan struct{} // a semaphore
+	pool *Pool
 
 	mu        sync.Mutex
 	requests  map[string]*pageRequest // by tag; tags are never reused
@@ -67,7 +64,7 @@ type watchMux struct {
 }
 
 func newWatchMux(p *Pool) *watchMux {
-	return &watchMux{pool: p, ownStarts: make(chan struct{}, ownStartsMax), requests: map[string]*pageRequest{}}
+	return &watchMux{pool: p, requests: map[string]*pageRequest{}}
 }
 
 // nextPage returns the next changes of a cursor, which it advances even if it fails.
@@ -76,9 +73,6 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 		return nil, err
 	}
 	r := &pageRequest{cursor: cursor, done: make(chan struct{})}
-	if _, bounded := ctx.Deadline(); !bounded {
-		r.giveUpAt = time.Now().Add(reachTimeout)
-	}
 	tag, err := m.add(r)
 	if err != nil {
 		return nil, err
@@ -195,10 +189,10 @@ func (m *watchMux) noteFailure(err error) (remain bool) {
 	now := time.Now()
 	for tag, r := range m.requests {
 		switch {
-		case r.cursor.started || r.giveUpAt.IsZero():
+		case r.cursor.started || r.cursor.giveUpAt.IsZero():
 		case !unreachable:
-			r.giveUpAt = now.Add(reachTimeout)
-		case !now.Before(r.giveUpAt):
+			r.cursor.giveUpAt = now.Add(reachTimeout)
+		case !now.Before(r.cursor.giveUpAt):
 			m.finish(tag, nil, err)
 		}
 	}

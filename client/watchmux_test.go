@@ -55,6 +55,7 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 		return nil, net.ErrClosed
 	}
 	f.dials.Add(1)
+	time.Sleep(time.Millisecond)
 	ours, theirs := net.Pipe()
 	go func() {
 		for in := bufio.NewReader(theirs); ; {
@@ -208,14 +209,26 @@ func TestWatchPollsIfItMust(t *testing.T) {
 	})
 }
 
-func TestOnlyABurstStartsOnTheSharedConnection(t *testing.T) {
+func TestWatchesShareAnUnsentStart(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.first()
-		for range ownStartsMax {
-			f.watch(f.t.Context(), "own", 0)
-			f.want("a KCHANGES own")
+		f.watch(f.t.Context(), "y", 0)
+		f.watch(f.t.Context(), "y", 0)
+		shared := f.want("a KCHANGES y")
+		forbidden := f.watch(f.t.Context(), "forbidden", 0)
+		f.watch(f.t.Context(), "allowed", 0)
+		f.want("a KCHANGES forbidden").reply("-NOPERM")
+		if err := <-forbidden; !refused(err) {
+			f.t.Error(err)
 		}
-		f.watch(f.t.Context(), "burst", 0)
-		f.want("a KWATCH ADD 2 burst")
+		f.interrupt("a KWATCH ADD 2 allowed", ":40")
+		shared.reply("*2\r\n:30\r\n*0")
+		started := 0
+		for len(f.calls) > 0 {
+			started += strings.Count((<-f.calls).line, " y SINCE 30")
+		}
+		if started != 2 {
+			f.t.Errorf("%d watches have the shared position, want 2", started)
+		}
 	})
 }

@@ -1081,15 +1081,26 @@ def watched(server: Server) -> list[tuple[str, list[str]]]:
 
 class WatchStarts(unittest.TestCase):
     @simulated
-    async def test_only_a_burst_starts_on_the_shared_connection(self, client: Client, server: Server) -> None:
+    async def test_watches_share_an_unsent_start(self, client: Client, server: Server) -> None:
         server.on("TIMESTAMP", 50)
+        server.delays |= {"PING": 0.01, "TIMESTAMP": 1}
         await start_watches(client, "a", "b", "c")
         await start_watches(client, "d")
-        starts = {add[3]: add[5:] for add in server.received("KWATCH ADD")}
-        self.assertEqual(starts, {"a": ["50"], "b": ["50"], "c": [], "d": ["50"]})
+        await asyncio.sleep(2)
+        self.assertEqual([add[5:] for add in server.received("KWATCH ADD")], [["50"]] * 4)
+        self.assertEqual(len(server.received("TIMESTAMP")), 2)
+
+    @simulated
+    async def test_a_cancelled_start_ends_no_other_watch(self, client: Client, server: Server) -> None:
+        server.delays |= {"PING": 0.01, "TIMESTAMP": 1}
+        first, _ = await start_watches(client, "a", "b")
+        first.cancel()
+        await asyncio.sleep(0.1)
+        self.assertEqual(watched(server), [("first:1", ["b"])])
 
 
-@mock.patch("kahuna._watch._OWN_STARTS_MAX", 0)  # every watch starts as in a burst
+# The multiplexer must also start a watch whose shared request for the present has failed.
+@mock.patch("kahuna._watch.WatchingPool.find_present", mock.AsyncMock(return_value=None))
 class Watches(unittest.TestCase):
     @simulated
     async def test_idle_watches_share_one_connection_and_one_read(self, client: Client, server: Server) -> None:

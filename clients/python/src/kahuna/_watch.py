@@ -10,12 +10,22 @@ from ._lifetime import Lifetime
 from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
 from ._pool import Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
+from ._runtime import Event
 from .errors import UnavailableError, UncertainError
 
 _BLOCK = Wait("BLOCK", math.inf)
 # A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
 _SHARED_PREFIX_MAX = 64 << 10
-_OWN_STARTS_MAX = 2  # how many watches at a time ask for the present on a connection of their own
+
+
+class _Start(Request):
+    """A request for the present, which all watches share that begin before it is sent."""
+
+    def __init__(self, pool: Pool, scope: Lifetime) -> None:
+        super().__init__(pool, scope)
+        self.position: bytes | None = None  # stays None after a failure
+        self.ended = False
+        self.waiters: list[Event] = []
 
 
 class WatchingPool(Pool):
@@ -24,7 +34,7 @@ class WatchingPool(Pool):
     def _reset_tasks(self) -> None:
         self._multiplexer: Multiplexer | None = None  # the last one that was started
         self._watch_mutex = threading.RLock()  # guards that field, and is the mutex of each multiplexer
-        self.own_starts: set[Watch] = set()
+        self._start: _Start | None = None  # the last one
 
     def after_fork(self) -> None:
         inherited = self._multiplexer
@@ -32,6 +42,34 @@ class WatchingPool(Pool):
         if inherited is not None:
             for request in inherited.requests.values():
                 request.done.set()
+
+    async def find_present(self, scope: Lifetime) -> bytes | None:
+        """Return the position for a new watch, or None if the request of another watch has failed or is overdue.
+
+        This avoids the connection of the watches, where it could wait for a large page or a silent server, and miss
+        the writes of that time.
+        """
+        self.attach()
+        start = self._start
+        if start is not None and start.first_sent == math.inf and not start.ended:
+            done = self.runtime.event()
+            start.waiters.append(done)
+            unwatch = scope.on_end(lambda _: done.set())
+            try:
+                if not start.ended:
+                    await done.wait(self.timeout)
+            finally:
+                unwatch()
+            return start.position
+        start = _Start(self, scope)
+        try:
+            self._start = start
+            start.position = encode(await start.run(Effect.READ, "TIMESTAMP"))
+        finally:
+            start.ended = True
+            while start.waiters:
+                start.waiters.pop().set()
+        return start.position
 
     async def await_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
         """Return the next page of a cursor. With fresh, a new multiplexer prefers a new connection."""
@@ -91,10 +129,9 @@ class Watch:
 
     async def next_page(self) -> list[Any]:
         """Return the next entries of the change feed, which may be none."""
-        # The start should not wait for a large page or a silent connection, because the watch would miss the writes of
-        # that time. Only a burst of new watches, which would open many connections, starts on the shared one.
-        if self._cursor.position is None and len(self._pool.own_starts) < _OWN_STARTS_MAX:
-            await self._start()
+        if self._cursor.position is None:
+            self._cursor.position = await self._pool.find_present(self._scope)
+            self._cursor.reached = self._cursor.position is not None
         pauses = backoff()
         fresh = False
         while len(self._prefix) <= _SHARED_PREFIX_MAX:
@@ -112,17 +149,6 @@ class Watch:
             await self._scope.wait(min(next(pauses), self._cursor.deadline - _clock.now()))
         return await self._poll()
 
-    async def _start(self) -> None:
-        """Move the cursor to the present."""
-        request = Request(self._pool, self._scope)
-        self._pool.attach()
-        try:
-            self._pool.own_starts.add(self)
-            self._cursor.position = encode(await request.run(Effect.READ, *self._poll_command()))
-        finally:
-            self._pool.own_starts.discard(self)
-        self._cursor.reached = True
-
     def _poll_command(self) -> list[bytes]:
         if self._cursor.position is None:
             return [b"TIMESTAMP"]
@@ -131,10 +157,10 @@ class Watch:
     async def _poll(self) -> list[Any]:
         """Wait for a page for one slice, on a connection of its own."""
         cursor = self._cursor
-        if cursor.position is None:
-            await self._start()
         self._poller = self._poller or Request(self._pool, self._scope)
         self._poller.reached = cursor.reached
+        if cursor.position is None:
+            cursor.position = encode(await self._poller.run(Effect.READ, *self._poll_command()))
         page: list[Any]
         position, page = await self._poller.run(
             Effect.READ, *self._poll_command(), deadline=math.inf, wait=_BLOCK, new_options=self._filters
