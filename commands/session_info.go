@@ -59,7 +59,7 @@ func (ci *clientInfo) line() string {
 	if flags += ci.s.tracking.flags(); flags == "" {
 		flags = "N"
 	}
-	// Only a connection with a watch set has this field, because go-redis rejects a CLIENT INFO with an unknown one.
+	// Only a connection with a watch set has this field, because the parser of an existing program may reject it.
 	feedWatches := ""
 	if set := ci.s.Watches.Set.Load(); set != nil {
 		feedWatches = fmt.Sprint(" kwatch=", set.Len())

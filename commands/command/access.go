@@ -71,7 +71,6 @@ func (t *Table) Catalog() *acl.Catalog {
 	for _, row := range t.Rows {
 		if row.IsWatch() {
 			row.FindSub([]byte("add")).ACL.query = t.byName["kchanges"]
-			continue
 		}
 		list = append(list, row.aclCommand())
 	}
@@ -80,16 +79,15 @@ func (t *Table) Catalog() *acl.Catalog {
 	return c
 }
 
-// IsWatch reports whether the row is KWATCH or one of its subcommands. ACL rules cannot name them: KWATCH ADD needs
-// the permissions of KCHANGES, and the others need none. Existing rules thus allow and forbid the same reads as
-// before, and a release without KWATCH can load all users.
+// IsWatch reports whether the row is KWATCH or one of its subcommands. KWATCH ADD needs the permissions of KCHANGES,
+// and the others need none. The same rules thus decide about both ways to read the feed.
 func (c *Row) IsWatch() bool { return c.Name == "kwatch" || c.Parent == "kwatch" }
 
 // ACLName returns the name by which ACL rules allow the command.
 func (c *Row) ACLName() string { return cmp.Or(c.ACL.query, c).FullName() }
 
 func (c *Row) aclCommand() acl.Command {
-	r := acl.Command{Name: c.Name}
+	r := acl.Command{Name: c.Name, Ignored: c.IsWatch()}
 	for _, category := range c.categories() {
 		r.Categories = append(r.Categories, category[1:])
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"kahuna/commands/command"
@@ -21,6 +22,8 @@ const (
 	readBytesMax = 4 << 20
 	// replyGrowthMax is how many times larger than its page a reply can be, for a collection of short elements.
 	replyGrowthMax = 8
+	// eventFrameBytes covers a reply with one event, apart from its tag and its page.
+	eventFrameBytes = 32
 	// watchesUnderPressure is how many watches a node still admits when it is close to its memory budget.
 	watchesUnderPressure = 10_000
 )
@@ -87,6 +90,7 @@ func parseWatchAdd(p *command.Parser) command.Request {
 		if err != nil {
 			return nil, r.since.Explain(err)
 		}
+		r.query.MaxBytes = min(r.query.MaxBytes, uint32(outputLimit(c)/replyGrowthMax))
 		if !set.Add(string(tag), r.query, request) {
 			return nil, resp.Error(fmt.Sprintf("ERR the tag '%s' is in use; cancel its watch or choose another tag", command.QuoteArg(tag, 128)))
 		}
@@ -152,7 +156,7 @@ func finishWatchRead(_ context.Context, c *command.Call, out op.Outcome) error {
 	}
 	set := c.Watches.Set.Load()
 	failForbiddenWatches(c, set)
-	events := set.Take(readBytes(&c.Conn))
+	events := set.Take(min(readBytesMax, outputLimit(c)/replyGrowthMax))
 	c.W.Array(len(events))
 	for i := range events {
 		e := &events[i]
@@ -172,12 +176,12 @@ func finishWatchRead(_ context.Context, c *command.Call, out op.Outcome) error {
 	return nil
 }
 
-// readBytes returns the size of the events that one reply may combine.
-func readBytes(conn *command.Conn) int {
-	if conn.OutputLimit == nil || conn.OutputLimit() <= 0 {
-		return readBytesMax
+// outputLimit returns the size of a reply at which the server closes the connection.
+func outputLimit(c *command.Call) int {
+	if c.Conn.OutputLimit == nil || c.Conn.OutputLimit() <= 0 {
+		return math.MaxInt32
 	}
-	return int(min(readBytesMax, conn.OutputLimit()/replyGrowthMax))
+	return int(min(c.Conn.OutputLimit(), math.MaxInt32))
 }
 
 // failForbiddenWatches ends the watches that a change of the user's rules has forbidden, also if they are idle.
@@ -204,5 +208,13 @@ func writeWatchPage(c *command.Call, e *watchset.Event[*command.WatchRequest]) e
 	if err := c.Host.Authorize(r.Row, r.Args); err != nil {
 		return err
 	}
-	return writeChanges(c.W, r.Space, r.Meta, &e.Outcome.Result)
+	offset := c.W.Len()
+	if err := writeChanges(c.W, r.Space, r.Meta, &e.Outcome.Result); err != nil {
+		return err
+	}
+	// The server would close the connection at each attempt, which would interrupt the other watches.
+	if size := c.W.Len() - offset + len(e.Tag) + eventFrameBytes; size > outputLimit(c) {
+		return resp.Error(fmt.Sprintf("ERR a page of %d bytes exceeds output-buffer-bytes-max; raise that setting or use KEYSONLY", size))
+	}
+	return nil
 }

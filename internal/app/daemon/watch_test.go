@@ -100,7 +100,9 @@ func TestWatchPermissions(t *testing.T) {
 				}
 			}
 		}
-		refuses("ACL SETUSER w +kwatch", "Unknown command") // 1.7.0 could not load that user.
+		if users := admin.do("ACL SETUSER v +kwatch +KWATCH|add -kwatch|read", "ACL LIST"); strings.Contains(plain(users), "kwatch") {
+			c.t.Errorf("a rule without an effect was stored: %s", users)
+		}
 		c.do("AUTH v x", "KWATCH OPEN")
 		refuses("KWATCH ADD a a", "no permissions to run the 'kchanges' command")
 		c.do("AUTH u x", "KWATCH ADD idle a", "KWATCH ADD changed b", "KWATCH ADD kept c", "KWATCH ADD 1 one EXACT", "KWATCH READ 100")
@@ -169,6 +171,11 @@ func TestManyWatchesFitASmallOutputBuffer(t *testing.T) {
 			if !strings.Contains(plain(e.Parts[2]), " k"+tag+"/ 1 ") {
 				s.t.Fatalf("the watch %s ended with %s", tag, e)
 			}
+		}
+		c.do("KWATCH ADD backlog k SINCE -60000", "KWATCH ADD large large", "SETRANGE large 70000 x")
+		events := c.endedWatches(2)
+		if got := events["large"].Parts[3].Text; !strings.Contains(got, "exceeds output-buffer") || !events["backlog"].Parts[3].Nil() {
+			s.t.Errorf("a large value gave the error %q, and a backlog %s", got, events["backlog"].Parts[3])
 		}
 	})
 }

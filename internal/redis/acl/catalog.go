@@ -1,12 +1,17 @@
 package acl
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Command describes a command or subcommand to which rules can refer.
 type Command struct {
 	Name       string   // in lower case, without the container's name
 	Categories []string // without @
 	Sub        []Command
+	// Ignored marks a command without a permission of its own. A rule that names it is accepted and dropped.
+	Ignored bool
 }
 
 // Catalog lists the commands of this version. A command's number is its index in selector.commands.
@@ -14,6 +19,7 @@ type Catalog struct {
 	categories []string
 	all        []commandInfo
 	byName     map[string]int
+	ignored    []string
 }
 
 type commandInfo struct {
@@ -28,6 +34,10 @@ type commandInfo struct {
 func NewCatalog(categories []string, commands []Command) *Catalog {
 	c := &Catalog{categories: categories, byName: map[string]int{}}
 	for i := range commands {
+		if commands[i].Ignored {
+			c.ignored = append(c.ignored, commands[i].Name)
+			continue
+		}
 		c.add(&commands[i], "", -1)
 	}
 	return c
@@ -41,6 +51,11 @@ func (c *Catalog) add(cmd *Command, prefix string, parent int) {
 	for i := range cmd.Sub {
 		c.add(&cmd.Sub[i], k.name+"|", id)
 	}
+}
+
+func (c *Catalog) ignores(fullName string) bool {
+	name, _, _ := strings.Cut(lower(fullName), "|")
+	return slices.Contains(c.ignored, name)
 }
 
 // Number returns the number of a command by its full name, such as "config|get", ignoring case.

@@ -185,7 +185,7 @@ func (s *selector) prefixedRule(c *Catalog, rule string, lenient bool) error {
 		return s.channelRule(rule[1:])
 	case '+', '-':
 		err := s.commandRule(c, rule[0] == '+', rule[1:])
-		if err == errUnknown && lenient {
+		if err == errUnknown && (lenient || c.ignores(rule[1:])) {
 			return nil
 		}
 		return err

@@ -1,7 +1,7 @@
 package watch
 
-// roundsMax is how many rounds of each kind run at a time.
-const roundsMax = 256
+// roundsMax is how many rounds of each kind run at a time. Fewer would slow a failover between distant nodes.
+const roundsMax = 1024
 
 // turns limits the concurrent rounds of a node's topics. A new leader or one large transaction makes thousands of
 // topics read at once, and their reads would otherwise delay the renewals of locks.

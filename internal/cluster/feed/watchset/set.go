@@ -19,8 +19,12 @@ import (
 )
 
 const (
-	// heldBytesMax is the size of the held pages at which a set accepts no further page.
-	heldBytesMax = 4 << 20
+	// heldBytesMax is the size of the held pages at which a set accepts no further large page. Pages up to
+	// smallPageBytes have as much room again, so that they do not queue behind the large ones.
+	heldBytesMax   = 4 << 20
+	smallPageBytes = 16 << 10
+	// recentMilli is the age up to which a position has no backlog worth limiting. A wrong clock affects only that limit.
+	recentMilli = 2000
 	// holdTime is how long a set holds pages for a client that takes none.
 	holdTime = 3 * time.Second
 	// entryBytes approximates the memory of a change or an event, apart from its names and values.
@@ -41,9 +45,22 @@ type Event[R any] struct {
 	Outcome  op.Outcome
 }
 
+// callKind is the purpose of a call of AwaitChanges.
+type callKind int
+
+const (
+	// following waits for the page of a watch that has little or no backlog.
+	following callKind = iota
+	// catchingUp may read a large backlog, and has a place in the window. It becomes following if there is none.
+	catchingUp
+	// probing reads no values. It lets a watch without a backlog pass the queue.
+	probing
+)
+
 // watch is an element of a Set. Its state is the list that contains it:
 //
 //	list           event                           next list
+//	none           its probe finds a backlog       queued
 //	queued         the window admits its read      none
 //	none           its position advances           advanced
 //	advanced       Take                            none
@@ -57,7 +74,7 @@ type watch[R any] struct {
 	list    *list.List
 	element *list.Element
 	cancel  context.CancelFunc // Ends the call of AwaitChanges. It is nil without one.
-	slot    slot               // Its place in the window, until the first answer to that call.
+	kind    callKind           // That of the call.
 	outcome *op.Outcome        // Set while the watch is in ended.
 	bytes   int                // The size of the page in outcome.
 }
@@ -83,11 +100,10 @@ type Set[R any] struct {
 	watches                 map[string]*watch[R]
 	queued, advanced, ended list.List
 	window                  window
-	stall                   *time.Timer // Runs while the window holds queued watches back.
 
 	account   *memory.Account
 	heldBytes int
-	paused    bool        // A page was dropped, so no read begins until the client asks for events.
+	paused    bool        // A page was dropped, so the queue stands still until the client asks for events.
 	expiry    *time.Timer // Runs while the set holds pages.
 	reader    *func()     // Ends the call of Await. It is nil without one.
 }
@@ -95,15 +111,9 @@ type Set[R any] struct {
 // New returns an empty set. It charges the held pages to account, which it then owns, and counts its watches in total.
 func New[R any](feed Feed, account *memory.Account, total *atomic.Int64) *Set[R] {
 	s := &Set[R]{feed: feed, account: account, total: total, watches: map[string]*watch[R]{}, window: newWindow(account.PoolBytes())}
-	s.stall = stoppedTimer(s.passStalledReads)
-	s.expiry = stoppedTimer(s.dropPages)
+	s.expiry = time.AfterFunc(holdTime, s.dropPages)
+	s.expiry.Stop()
 	return s
-}
-
-func stoppedTimer(f func()) *time.Timer {
-	t := time.AfterFunc(time.Hour, f)
-	t.Stop()
-	return t
 }
 
 // Len returns the number of watches.
@@ -123,8 +133,15 @@ func (s *Set[R]) Add(tag string, query op.Changes, request R) bool {
 	w := &watch[R]{tag: tag, query: query, request: request}
 	s.watches[tag] = w
 	s.total.Add(1)
-	w.moveTo(&s.queued)
-	s.beginReads()
+	recent := query.Since >= op.FromUnixMilli(time.Now().UnixMilli()-recentMilli)
+	switch {
+	case recent && !s.account.UnderPressure():
+		s.call(w, following)
+	case s.queued.Len() == 0 && s.mayCatchUp():
+		s.call(w, catchingUp)
+	default:
+		s.call(w, probing)
+	}
 	return true
 }
 
@@ -148,7 +165,6 @@ func (s *Set[R]) Close() {
 	for _, w := range s.watches {
 		s.remove(w)
 	}
-	s.stall.Stop()
 }
 
 // Requests returns the request of each watch by its tag.
@@ -240,33 +256,33 @@ func (s *Set[R]) resume() {
 	s.beginReads()
 }
 
+func (s *Set[R]) mayCatchUp() bool {
+	return !s.paused && s.heldBytes < heldBytesMax && !s.window.full()
+}
+
 // beginReads passes as many queued watches to the feed as the window admits.
 func (s *Set[R]) beginReads() {
-	for s.queued.Len() > 0 && !s.paused && s.heldBytes < heldBytesMax {
-		if s.window.full() {
-			s.stall.Reset(s.window.untilStalled())
-			return
-		}
+	for s.queued.Len() > 0 && s.mayCatchUp() {
 		w := s.queued.Front().Value.(*watch[R])
 		w.moveTo(nil)
-		w.slot = s.window.take()
-		ctx, cancel := context.WithCancel(context.Background())
-		w.cancel = cancel
-		progress := func(position op.Timestamp) { s.onProgress(ctx, w, position) }
-		done := func(out op.Outcome) { s.onOutcome(ctx, w, &out) }
-		go s.feed.AwaitChanges(ctx, new(w.query), progress, done)
+		s.call(w, catchingUp)
 	}
 }
 
-func (s *Set[R]) passStalledReads() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.account.UnderPressure() && s.queued.Len() > 0 { // The stalled reads may be the cause.
-		s.stall.Reset(stallTime)
-		return
+// call calls AwaitChanges for a watch.
+func (s *Set[R]) call(w *watch[R], kind callKind) {
+	query := w.query
+	switch kind {
+	case catchingUp:
+		s.window.used++
+	case probing:
+		query.KeysOnly, query.Meta, query.Limit = true, false, 1
 	}
-	s.window.forgetStalled()
-	s.beginReads()
+	ctx, cancel := context.WithCancel(context.Background())
+	w.kind, w.cancel = kind, cancel
+	progress := func(position op.Timestamp) { s.onProgress(ctx, w, position) }
+	done := func(out op.Outcome) { s.onOutcome(ctx, w, &out) }
+	go s.feed.AwaitChanges(ctx, &query, progress, done)
 }
 
 func (s *Set[R]) onProgress(call context.Context, w *watch[R], position op.Timestamp) {
@@ -275,9 +291,13 @@ func (s *Set[R]) onProgress(call context.Context, w *watch[R], position op.Times
 	if call.Err() != nil {
 		return
 	}
-	s.window.complete(&w.slot, 0)
 	w.query.Since = position
 	w.moveTo(&s.advanced)
+	if w.kind == probing {
+		w.cancel()
+		s.call(w, following)
+	}
+	s.leaveWindow(w)
 	s.beginReads()
 }
 
@@ -288,21 +308,32 @@ func (s *Set[R]) onOutcome(call context.Context, w *watch[R], out *op.Outcome) {
 		return
 	}
 	bytes := out.DataBytes() + len(out.Items)*entryBytes
-	s.window.complete(&w.slot, bytes)
-	s.release(w)
-	if bytes > 0 && !s.hold(bytes) {
-		s.requeue(w)
-		return
+	if w.kind == catchingUp && bytes > 0 {
+		s.window.observe(bytes)
 	}
-	w.bytes = bytes
-	s.end(w, out)
+	s.release(w)
+	switch {
+	case len(out.Items) == 0: // an error
+		s.end(w, out)
+	case w.kind == probing:
+		w.moveTo(&s.queued)
+	case s.hold(bytes):
+		w.bytes = bytes
+		s.end(w, out)
+	default:
+		s.requeue(w)
+	}
 	s.beginReads()
 }
 
 // hold adds a page to heldBytes, and returns false if there is no room. A page for which the client waits needs no room,
 // because it becomes a reply at once. The client thus makes progress with any budget.
 func (s *Set[R]) hold(bytes int) bool {
-	charged := s.heldBytes < heldBytesMax && s.account.TrySpare(memory.Reply, s.heldBytes+bytes)
+	room := heldBytesMax
+	if bytes <= smallPageBytes {
+		room *= 2
+	}
+	charged := s.heldBytes < room && s.account.TrySpare(memory.Reply, s.heldBytes+bytes)
 	if !charged && s.reader == nil {
 		return false
 	}
@@ -350,13 +381,20 @@ func (s *Set[R]) release(w *watch[R]) {
 	if w.cancel != nil {
 		w.cancel()
 	}
-	s.window.release(&w.slot)
+	s.leaveWindow(w)
 	s.heldBytes -= w.bytes
 	s.account.Set(memory.Reply, min(s.heldBytes, s.account.Held(memory.Reply)))
 	if s.heldBytes == 0 {
 		s.expiry.Stop()
 	}
 	w.cancel, w.outcome, w.bytes = nil, nil, 0
+}
+
+func (s *Set[R]) leaveWindow(w *watch[R]) {
+	if w.kind == catchingUp {
+		s.window.used--
+		w.kind = following
+	}
 }
 
 func (s *Set[R]) remove(w *watch[R]) {

@@ -19,6 +19,7 @@ import (
 type read struct {
 	ctx      context.Context
 	since    op.Timestamp
+	probe    bool
 	progress func(op.Timestamp)
 	done     func(op.Outcome)
 }
@@ -38,7 +39,7 @@ type fixture struct {
 func (f *fixture) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome)) {
 	f.lock.Lock()
 	defer f.lock.Unlock()
-	f.begun = append(f.begun, read{ctx, o.Since, progress, done})
+	f.begun = append(f.begun, read{ctx, o.Since, o.KeysOnly, progress, done})
 }
 
 // reads returns the reads that have begun since its last call.
@@ -65,7 +66,9 @@ func (f *fixture) confirmAll() (all []read) {
 	for len(all) < f.Len() {
 		for _, r := range f.reads() {
 			r.progress(20)
-			all = append(all, r)
+			if !r.probe {
+				all = append(all, r)
+			}
 		}
 	}
 	f.Take(1 << 30)
@@ -75,6 +78,7 @@ func (f *fixture) confirmAll() (all []read) {
 // withSet runs a test on watches at position 10, and checks that Close releases everything.
 func withSet(t *testing.T, poolBytes int64, watches int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))) // Timestamps begin after the virtual clock does.
 		f := &fixture{t: t, pool: memory.NewPool(memory.PoolConfig{Bytes: poolBytes, AccountBytes: poolBytes})}
 		var total atomic.Int64
 		f.Set = New[int](f, f.pool.NewAccount(), &total)
@@ -179,33 +183,55 @@ func TestSlowReaderKeepsItsPages(t *testing.T) {
 	})
 }
 
+// findBacklogs answers all probes with a change, and returns the other reads.
+func (f *fixture) findBacklogs() (others []read) {
+	for _, r := range f.reads() {
+		if r.probe {
+			r.page(0)
+		} else {
+			others = append(others, r)
+		}
+	}
+	if events := f.Take(0); len(events) > 0 {
+		f.t.Fatalf("the client got the page of a probe: %v", events)
+	}
+	return others
+}
+
 func TestWindowFollowsThePages(t *testing.T) {
 	withSet(t, 16*poolBytesPerRead, 100, func(f *fixture) {
-		for _, size := range []int{2, 4, 8, 16} {
-			for _, r := range f.wantReads(size) {
-				r.progress(20)
+		reads := f.findBacklogs()
+		for _, size := range []int{4, 8, 16, 16} {
+			for _, r := range reads {
+				r.page(10)
 			}
+			reads = f.wantReads(size)
 		}
-		for _, r := range f.wantReads(16) {
+		for _, r := range reads {
 			r.page(1 << 20)
 			f.Take(1 << 30)
 		}
-		time.Sleep(time.Second) // Such pages may take that long.
 		f.wantReads(3)
 	})
 }
 
-func TestStalledReadsDoNotHoldBackOthers(t *testing.T) {
-	withSet(t, 1<<30, 100, func(f *fixture) {
-		time.Sleep(stallTime - time.Millisecond)
-		f.wantReads(2)
-		time.Sleep(time.Millisecond)
-		f.wantReads(4)
+func TestWatchesWithoutABacklogPassTheQueue(t *testing.T) {
+	withSet(t, 32*poolBytesPerRead, 100, func(f *fixture) {
+		f.findBacklogs()[0].page(heldBytesMax)
+		now := op.FromUnixMilli(time.Now().UnixMilli())
+		f.Add("recent", op.Changes{Since: now.Add(-recentMilli)}, 0)
+		f.wantReads(1)[0].page(10)
+		f.Add("idle", op.Changes{Since: now.Add(-recentMilli - 1)}, 0)
+		probe := f.wantReads(1)[0]
+		probe.progress(now)
+		f.wantReads(1)[0].page(10)
 		f.pool.SetPressure(true)
-		time.Sleep(10 * stallTime)
-		f.wantReads(0)
-		f.pool.SetPressure(false)
-		time.Sleep(stallTime)
-		f.wantReads(8)
+		f.Add("under pressure", op.Changes{Since: now}, 0)
+		if !f.wantReads(1)[0].probe || probe.ctx.Err() == nil {
+			f.t.Error("a watch under pressure has no probe, or an answered probe still runs")
+		}
+		if e := f.Take(1 << 30); len(e) != 3 || e[1].Tag != "recent" || e[2].Outcome.TS != now+1 {
+			f.t.Errorf("got %d events, want a large page and two small ones", len(e))
+		}
 	})
 }
