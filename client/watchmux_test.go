@@ -232,3 +232,23 @@ func TestWatchesShareAnUnsentStart(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyWatchesThatBeginTogetherShareAStart(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.down.Store(true)
+		f.watch(f.t.Context(), "early", 0)
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(f.t.Context(), time.Second)
+		defer cancel()
+		for _, result := range []<-chan error{f.watch(ctx, "x", 0), f.watch(ctx, "y", 0)} {
+			if err := <-result; !Unchanged(err) || time.Since(began) != time.Second {
+				f.t.Errorf("a watch with a deadline of 1s ended after %v with %v", time.Since(began), err)
+			}
+		}
+		f.watch(f.t.Context(), "early", 0)
+		time.Sleep(startShareTime)
+		if _, sends := f.pool.joinStart(f.t.Context()); !sends {
+			f.t.Error("a later watch waits for the retries of an earlier one")
+		}
+	})
+}

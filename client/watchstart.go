@@ -1,37 +1,60 @@
 package client
 
-import "context"
+import (
+	"context"
+	"errors"
+	"time"
+)
 
-// watchStart is a request for the present, which all watches share that begin before it is sent.
+// startShareTime is for how long further watches may join a watchStart. An older one may be waiting for a failed server.
+const startShareTime = 100 * time.Millisecond
+
+// watchStart is a request for the present. The watches that begin together with the same deadline share it until it is sent.
 type watchStart struct {
-	done     chan struct{} // closed when position is set
-	position int64         // 0 after a failure
+	began, deadline time.Time
+
+	done     chan struct{} // closed when the fields below are set
+	position int64
+	err      error
 }
 
 // startWatch moves a cursor to the present. It avoids the connection of the watches, where it could wait for a large
-// page or a silent server, and miss the writes of that time. If the request of another watch fails, the cursor stays
-// at 0, and its first request for a page finds the present.
+// page or a silent server, and miss the writes of that time. If the watch that sends the request is cancelled or
+// refused, the others stay at position 0, and their first request for a page finds the present.
 func (p *Pool) startWatch(ctx context.Context, cursor *feedCursor) error {
-	p.mu.Lock()
-	sends := p.unsentStart == nil
+	start, sends := p.joinStart(ctx)
 	if sends {
-		p.unsentStart = &watchStart{done: make(chan struct{})}
-	}
-	start := p.unsentStart
-	p.mu.Unlock()
-
-	var err error
-	if sends {
-		err = p.sendStart(ctx, start, cursor)
+		start.err = p.sendStart(ctx, start, cursor)
+		close(start.done)
 	}
 	select {
 	case <-start.done:
-		if start.position != 0 {
-			cursor.advance(start.position)
-		}
 	case <-ctx.Done():
+		if !sends && ctx.Err() == context.Canceled {
+			return interrupted(ctx, context.Cause(ctx))
+		}
+		<-start.done // It has the same deadline, and its error names the cause.
 	}
-	return err
+	if start.err == nil {
+		cursor.advance(start.position)
+	}
+	onlySenderFailed := refused(start.err) || errors.Is(start.err, context.Canceled)
+	if !sends && onlySenderFailed {
+		return nil
+	}
+	return start.err
+}
+
+// joinStart returns the request for a new watch, and whether the caller must send it.
+func (p *Pool) joinStart(ctx context.Context) (start *watchStart, sends bool) {
+	deadline, _ := ctx.Deadline()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := p.unsentStart; s != nil && s.deadline.Equal(deadline) && time.Since(s.began) < startShareTime {
+		return s, false
+	}
+	p.unsentStart = &watchStart{began: time.Now(), deadline: deadline, done: make(chan struct{})}
+	return p.unsentStart, true
 }
 
 // sendStart uses KCHANGES, because the user may lack the permission for TIMESTAMP.
@@ -43,7 +66,6 @@ func (p *Pool) sendStart(ctx context.Context, start *watchStart, cursor *feedCur
 			p.unsentStart = nil
 		}
 	}
-	defer close(start.done)
 	defer stopSharing()
 	return p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
 		stopSharing()

@@ -1091,6 +1091,23 @@ class WatchStarts(unittest.TestCase):
         self.assertEqual(len(server.received("TIMESTAMP")), 2)
 
     @simulated
+    async def test_a_later_watch_does_not_wait_for_a_stuck_start(self, client: Client, server: Server) -> None:
+        server.on("TIMESTAMP", 50)
+        server.on("PING", SILENCE, times=1)
+        await start_watches(client, "a")
+        await asyncio.sleep(0.01)
+        await start_watches(client, "b")
+        self.assertEqual([add[3] for add in server.received("KWATCH ADD")], ["b"])
+
+    @simulated
+    async def test_watches_share_the_failure_of_their_start(self, client: Client, server: Server) -> None:
+        server.on("PING", SILENCE)
+        first, second = await start_watches(client, "a", "b")
+        await asyncio.wait([first])
+        await asyncio.sleep(0.001)
+        self.assertIsInstance(second.exception(), kahuna.UnavailableError)
+
+    @simulated
     async def test_a_cancelled_start_ends_no_other_watch(self, client: Client, server: Server) -> None:
         server.delays |= {"PING": 0.01, "TIMESTAMP": 1}
         first, _ = await start_watches(client, "a", "b")

@@ -8,7 +8,7 @@ from typing import Any
 from . import _clock
 from ._lifetime import Lifetime
 from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
-from ._pool import Pool
+from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
 from ._runtime import Event
 from .errors import UnavailableError, UncertainError
@@ -16,16 +16,22 @@ from .errors import UnavailableError, UncertainError
 _BLOCK = Wait("BLOCK", math.inf)
 # A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
 _SHARED_PREFIX_MAX = 64 << 10
+# For how long further watches may join a start. An older one may be waiting for a failed server.
+_START_SHARE_TIME = 0.1
 
 
 class _Start(Request):
-    """A request for the present, which all watches share that begin before it is sent."""
+    """A request for the present, which the watches that begin together share until it is sent."""
 
     def __init__(self, pool: Pool, scope: Lifetime) -> None:
         super().__init__(pool, scope)
         self.position: bytes | None = None  # stays None after a failure
+        self.failure: UnavailableError | None = None  # set if the other watches would have failed too
         self.ended = False
         self.waiters: list[Event] = []
+
+    def joinable(self) -> bool:
+        return not self.ended and self.first_sent == math.inf and _clock.now() - self._began < _START_SHARE_TIME
 
 
 class WatchingPool(Pool):
@@ -44,27 +50,32 @@ class WatchingPool(Pool):
                 request.done.set()
 
     async def find_present(self, scope: Lifetime) -> bytes | None:
-        """Return the position for a new watch, or None if the request of another watch has failed or is overdue.
+        """Return the position for a new watch, or None if the watch that sent the request was cancelled or refused.
 
         This avoids the connection of the watches, where it could wait for a large page or a silent server, and miss
         the writes of that time.
         """
         self.attach()
         start = self._start
-        if start is not None and start.first_sent == math.inf and not start.ended:
+        if start is not None and start.joinable():
             done = self.runtime.event()
             start.waiters.append(done)
             unwatch = scope.on_end(lambda _: done.set())
             try:
                 if not start.ended:
-                    await done.wait(self.timeout)
+                    await done.wait(self.timeout + CALL_TIMEOUT)
             finally:
                 unwatch()
+            if start.failure is not None:
+                raise copy.copy(start.failure) from start.failure.__cause__
             return start.position
         start = _Start(self, scope)
         try:
             self._start = start
             start.position = encode(await start.run(Effect.READ, "TIMESTAMP"))
+        except UnavailableError as failure:
+            start.failure = failure
+            raise
         finally:
             start.ended = True
             while start.waiters:
