@@ -137,7 +137,8 @@ func (s *Set[R]) Add(tag string, query op.Changes, request R) bool {
 	switch {
 	case recent && !s.account.UnderPressure():
 		s.call(w, following)
-	case s.queued.Len() == 0 && s.mayCatchUp():
+	case s.window.used == 0 && s.mayCatchUp():
+		// Without a probe, the read may wait for a partition that has no leader. Such reads must not fill the window.
 		s.call(w, catchingUp)
 	default:
 		s.call(w, probing)

@@ -195,7 +195,7 @@ func (f *fixture) findBacklogs() (others []read) {
 	if events := f.Take(0); len(events) > 0 {
 		f.t.Fatalf("the client got the page of a probe: %v", events)
 	}
-	return others
+	return append(others, f.reads()...)
 }
 
 func TestWindowFollowsThePages(t *testing.T) {
@@ -232,6 +232,18 @@ func TestWatchesWithoutABacklogPassTheQueue(t *testing.T) {
 		}
 		if e := f.Take(1 << 30); len(e) != 3 || e[1].Tag != "recent" || e[2].Outcome.TS != now+1 {
 			f.t.Errorf("got %d events, want a large page and two small ones", len(e))
+		}
+	})
+}
+
+func TestUnansweredReadsDoNotFillTheWindow(t *testing.T) {
+	withSet(t, 1<<20, 100, func(f *fixture) {
+		f.wantReads(100)
+		f.Add("healthy", op.Changes{Since: 10}, 0)
+		f.wantReads(1)[0].page(0)
+		f.wantReads(1)[0].page(10)
+		if e := f.Take(0); len(e) != 1 || e[0].Tag != "healthy" {
+			f.t.Errorf("got the events %v", e)
 		}
 	})
 }
