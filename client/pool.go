@@ -33,11 +33,11 @@ type Pool struct {
 	gates      []dialGate     // one for each address
 	estimators []*estimator   // one for each address
 
-	mu          sync.Mutex
-	next        int // index of the current address
-	routes      routes
-	trimming    *time.Timer // nil unless trimIdle is due
-	unsentStart *watchStart // nil unless a new watch can still join one
+	mu        sync.Mutex
+	next      int // index of the current address
+	routes    routes
+	trimming  *time.Timer // nil unless trimIdle is due
+	lastStart *watchStart // nil before the first
 	// These have one element for each address, which may be nil.
 	idle     [][]*Client
 	reserved []*conn // for renewals; nil while in use

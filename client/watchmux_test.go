@@ -212,7 +212,10 @@ func TestWatchPollsIfItMust(t *testing.T) {
 func TestWatchesShareAnUnsentStart(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.first()
+		ctx, cancel := context.WithCancel(f.t.Context())
+		f.watch(ctx, "y", 0)
 		f.watch(f.t.Context(), "y", 0)
+		cancel() // The request outlives its first watch.
 		f.watch(f.t.Context(), "y", 0)
 		shared := f.want("a KCHANGES y")
 		forbidden := f.watch(f.t.Context(), "forbidden", 0)
@@ -247,7 +250,7 @@ func TestOnlyWatchesThatBeginTogetherShareAStart(t *testing.T) {
 		}
 		f.watch(f.t.Context(), "early", 0)
 		time.Sleep(startShareTime)
-		if _, sends := f.pool.joinStart(f.t.Context()); !sends {
+		if _, first := f.pool.joinStart(f.t.Context(), &feedCursor{}); !first {
 			f.t.Error("a later watch waits for the retries of an earlier one")
 		}
 	})

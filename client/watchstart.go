@@ -2,7 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,6 +12,9 @@ const startShareTime = 100 * time.Millisecond
 // watchStart is a request for the present. The watches that begin together with the same deadline share it until it is sent.
 type watchStart struct {
 	began, deadline time.Time
+	cancel          context.CancelFunc
+	watches         int // those that wait for it; guarded by Pool.mu
+	sent            atomic.Bool
 
 	done     chan struct{} // closed when the fields below are set
 	position int64
@@ -19,18 +22,15 @@ type watchStart struct {
 }
 
 // startWatch moves a cursor to the present. It avoids the connection of the watches, where it could wait for a large
-// page or a silent server, and miss the writes of that time. If the watch that sends the request is cancelled or
-// refused, the others stay at position 0, and their first request for a page finds the present.
+// page or a silent server, and miss the writes of that time. If the server refuses the query of the first watch, the
+// others stay at position 0, and their first request for a page finds the present.
 func (p *Pool) startWatch(ctx context.Context, cursor *feedCursor) error {
-	start, sends := p.joinStart(ctx)
-	if sends {
-		start.err = p.sendStart(ctx, start, cursor)
-		close(start.done)
-	}
+	start, first := p.joinStart(ctx, cursor)
+	defer p.leaveStart(start)
 	select {
 	case <-start.done:
 	case <-ctx.Done():
-		if !sends && ctx.Err() == context.Canceled {
+		if ctx.Err() == context.Canceled {
 			return interrupted(ctx, context.Cause(ctx))
 		}
 		<-start.done // It has the same deadline, and its error names the cause.
@@ -38,38 +38,50 @@ func (p *Pool) startWatch(ctx context.Context, cursor *feedCursor) error {
 	if start.err == nil {
 		cursor.advance(start.position)
 	}
-	onlySenderFailed := refused(start.err) || errors.Is(start.err, context.Canceled)
-	if !sends && onlySenderFailed {
+	if !first && refused(start.err) {
 		return nil
 	}
 	return start.err
 }
 
-// joinStart returns the request for a new watch, and whether the caller must send it.
-func (p *Pool) joinStart(ctx context.Context) (start *watchStart, sends bool) {
-	deadline, _ := ctx.Deadline()
+// joinStart returns the request for a new watch, and whether it has that watch's query. The caller must call leaveStart.
+func (p *Pool) joinStart(ctx context.Context, cursor *feedCursor) (start *watchStart, first bool) {
+	deadline, bounded := ctx.Deadline()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := p.unsentStart; s != nil && s.deadline.Equal(deadline) && time.Since(s.began) < startShareTime {
+	if s := p.lastStart; s != nil && s.joinable() && s.deadline.Equal(deadline) {
+		s.watches++
 		return s, false
 	}
-	p.unsentStart = &watchStart{began: time.Now(), deadline: deadline, done: make(chan struct{})}
-	return p.unsentStart, true
+	start = &watchStart{began: time.Now(), deadline: deadline, watches: 1, done: make(chan struct{})}
+	if bounded {
+		ctx, start.cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	} else {
+		ctx, start.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	}
+	p.lastStart = start
+	go p.sendStart(ctx, start, cursor.command("KCHANGES")) // The user may lack the permission for TIMESTAMP.
+	return start, true
 }
 
-// sendStart uses KCHANGES, because the user may lack the permission for TIMESTAMP.
-func (p *Pool) sendStart(ctx context.Context, start *watchStart, cursor *feedCursor) error {
-	stopSharing := func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.unsentStart == start {
-			p.unsentStart = nil
-		}
+func (s *watchStart) joinable() bool {
+	return s.watches > 0 && !s.sent.Load() && time.Since(s.began) < startShareTime
+}
+
+func (p *Pool) leaveStart(start *watchStart) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	start.watches--
+	if start.watches == 0 {
+		start.cancel()
 	}
-	defer stopSharing()
-	return p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
-		stopSharing()
-		r, err := p.doBounded(ctx, c, true, cursor.command("KCHANGES")...)
+}
+
+func (p *Pool) sendStart(ctx context.Context, start *watchStart, command []string) {
+	defer close(start.done)
+	start.err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
+		start.sent.Store(true)
+		r, err := p.doBounded(ctx, c, true, command...)
 		if err == nil {
 			err = r.checkPage("KCHANGES")
 		}

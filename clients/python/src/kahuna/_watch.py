@@ -143,6 +143,7 @@ class Watch:
         if self._cursor.position is None:
             self._cursor.position = await self._pool.find_present(self._scope)
             self._cursor.reached = self._cursor.position is not None
+            self._cursor.began = _clock.now()  # the time of a cancelled start does not count against this watch
         pauses = backoff()
         fresh = False
         while len(self._prefix) <= _SHARED_PREFIX_MAX:
