@@ -141,8 +141,11 @@ func TestPagesWaitWithinTheBudget(t *testing.T) {
 			for _, r := range f.confirmAll() {
 				r.page(pageBytes)
 			}
-			if int64(f.heldBytes) > min(poolBytes, heldBytesMax+pageBytes) {
-				f.t.Fatalf("the set holds %d bytes of a pool of %d", f.heldBytes, poolBytes)
+			f.mu.Lock()
+			held := f.heldBytes
+			f.mu.Unlock()
+			if int64(held) > min(poolBytes, heldBytesMax+pageBytes) {
+				f.t.Fatalf("the set holds %d bytes of a pool of %d", held, poolBytes)
 			}
 			time.Sleep(holdTime + time.Second)
 			f.Cancel("0")
