@@ -1088,7 +1088,7 @@ class WatchStarts(unittest.TestCase):
         await start_watches(client, "d")
         await asyncio.sleep(2)
         self.assertEqual([add[5:] for add in server.received("KWATCH ADD")], [["50"]] * 4)
-        self.assertEqual(len(server.received("TIMESTAMP")), 2)
+        self.assertEqual(len(server.received("TIMESTAMP")), 3)  # b and c share the backup request
 
     @simulated
     async def test_a_later_watch_does_not_wait_for_a_stuck_start(self, client: Client, server: Server) -> None:
@@ -1108,12 +1108,49 @@ class WatchStarts(unittest.TestCase):
         self.assertIsInstance(second.exception(), kahuna.UnavailableError)
 
     @simulated
-    async def test_a_cancelled_start_ends_no_other_watch(self, client: Client, server: Server) -> None:
-        server.delays |= {"PING": 0.01, "TIMESTAMP": 1}
-        first, _ = await start_watches(client, "a", "b")
+    async def test_a_cancelled_watch_delays_no_other_start(self, client: Client, server: Server) -> None:
+        server.fail_at(["10.0.0.1"], SILENCE)
+        first, second, _ = await start_watches(client, "a", "b", "c")
+        await asyncio.sleep(1.5)
         first.cancel()
+        second.cancel()
+        await asyncio.sleep(0.6)
+        self.assertEqual(watched(server), [("second:1", ["c"])])
+
+    @simulated
+    async def test_watches_start_before_the_next_write(self, client: Client, server: Server) -> None:
+        server.on("TIMESTAMP", 50, times=1)
+        server.delay = 0
+        waits = [asyncio.ensure_future(anext(client.watch(prefix))) for prefix in "ab"]
+        await asyncio.sleep(0)
+        await client.set("a", "value")
         await asyncio.sleep(0.1)
-        self.assertEqual(watched(server), [("first:1", ["b"])])
+        commands = [command[0] for command in server.received("")]
+        self.assertLess(commands.index("TIMESTAMP"), commands.index("KSET"))
+        self.assertEqual([add[5:] for add in server.received("KWATCH ADD")], [["50"]] * 2)
+        for wait in waits:
+            wait.cancel()
+
+    @simulated
+    async def test_a_watch_does_not_wait_for_a_stuck_backup(self, client: Client, server: Server) -> None:
+        server.on("PING", SILENCE, times=1)
+        server.on("PING", b"PONG", times=1)
+        await start_watches(client, "a", "b")
+        self.assertEqual(watched(server), [("first:1", ["a", "b"])])
+
+    @simulated
+    async def test_a_start_ends_with_its_last_watch(self, client: Client, server: Server) -> None:
+        server.on("PING", SILENCE)
+        for wait in await start_watches(client, "a", "b", "c"):
+            wait.cancel()
+        await asyncio.sleep(0.001)
+        self.assertEqual((watched(server), len(asyncio.all_tasks())), ([], 1))
+
+    @simulated
+    async def test_a_refused_start_ends_all_watches_at_once(self, client: Client, server: Server) -> None:
+        server.on("PING", "WRONGPASS")
+        for wait in await start_watches(client, "a", "b"):
+            self.assertIsInstance(wait.exception(), kahuna.ServerError)
 
 
 # The multiplexer must also start a watch whose shared request for the present has failed.

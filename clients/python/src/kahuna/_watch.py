@@ -1,5 +1,6 @@
 """The pages of one watch, which come from the multiplexer or from polling."""
 
+import contextlib
 import copy
 import math
 import threading
@@ -11,7 +12,7 @@ from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
 from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
 from ._runtime import Event
-from .errors import UnavailableError, UncertainError
+from .errors import CancelledError, UnavailableError, UncertainError
 
 _BLOCK = Wait("BLOCK", math.inf)
 # A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
@@ -20,18 +21,68 @@ _SHARED_PREFIX_MAX = 64 << 10
 _START_SHARE_TIME = 0.1
 
 
-class _Start(Request):
-    """A request for the present, which the watches that begin together share until it is sent."""
+class _Start:
+    """Finds the present for the watches that begin together. They may join until a request is sent.
 
-    def __init__(self, pool: Pool, scope: Lifetime) -> None:
-        super().__init__(pool, scope)
-        self.position: bytes | None = None  # stays None after a failure
-        self.failure: UnavailableError | None = None  # set if the other watches would have failed too
-        self.ended = False
-        self.waiters: list[Event] = []
+    The first watch sends its request itself, because a new task would run after the program's next write. That request
+    ends if its watch is cancelled. So the watches that join share a backup request, and take the earlier reply.
+    """
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+        self._join_until = _clock.now() + _START_SHARE_TIME
+        self._requests: list[Request] = []
+        self._outcomes: list[bytes | UnavailableError] = []  # the first one counts; append is atomic
+        self._waiters: set[Event] = set()
+        self._backup_scope = Lifetime(pool.runtime)  # its end also wakes the waiters
 
     def joinable(self) -> bool:
-        return not self.ended and self.first_sent == math.inf and _clock.now() - self._began < _START_SHARE_TIME
+        return _clock.now() < self._join_until and all(request.first_sent == math.inf for request in self._requests)
+
+    async def send(self, scope: Lifetime) -> bytes:
+        """Ask for the present, and share the reply or the lack of one."""
+        request = Request(self._pool, scope)
+        self._requests.append(request)
+        try:
+            position = encode(await request.run(Effect.READ, "TIMESTAMP"))
+            self._outcomes.append(position)
+            return position
+        except UnavailableError as failure:
+            self._outcomes.append(failure)
+            raise
+        finally:
+            self._join_until = -math.inf
+            if self._outcomes:
+                self._end()
+
+    async def join(self, scope: Lifetime) -> bytes | None:
+        """Wait for the first outcome. Return None if scope or the backup request ends without one."""
+        done = self._pool.runtime.event()
+        self._backup_scope.on_end(lambda _: done.set())
+        unwatch = scope.on_end(lambda _: done.set())
+        try:
+            needs_backup = not self._waiters  # if two threads race here, a second backup does no harm
+            self._waiters.add(done)
+            if needs_backup and not self._pool.runtime.spawn_atomically(self._send_backup, self._end):
+                self._end()
+            await done.wait(self._pool.timeout + CALL_TIMEOUT)
+        finally:
+            self._waiters.discard(done)
+            if not self._waiters:
+                self._end()
+            unwatch()
+        outcome = self._outcomes[0] if self._outcomes else None
+        if isinstance(outcome, UnavailableError):
+            raise copy.copy(outcome) from outcome.__cause__
+        return outcome
+
+    async def _send_backup(self) -> None:
+        with contextlib.suppress(Exception):  # each watch gets such an error from its own request for a page
+            await self.send(self._backup_scope)
+
+    def _end(self) -> None:
+        self._join_until = -math.inf
+        self._backup_scope.end(CancelledError("the start of the watches has ended"))
 
 
 class WatchingPool(Pool):
@@ -50,7 +101,7 @@ class WatchingPool(Pool):
                 request.done.set()
 
     async def find_present(self, scope: Lifetime) -> bytes | None:
-        """Return the position for a new watch, or None if the watch that sent the request was cancelled or refused.
+        """Return the position for a new watch, or None if its first request for a page must find it.
 
         This avoids the connection of the watches, where it could wait for a large page or a silent server, and miss
         the writes of that time.
@@ -58,29 +109,9 @@ class WatchingPool(Pool):
         self.attach()
         start = self._start
         if start is not None and start.joinable():
-            done = self.runtime.event()
-            start.waiters.append(done)
-            unwatch = scope.on_end(lambda _: done.set())
-            try:
-                if not start.ended:
-                    await done.wait(self.timeout + CALL_TIMEOUT)
-            finally:
-                unwatch()
-            if start.failure is not None:
-                raise copy.copy(start.failure) from start.failure.__cause__
-            return start.position
-        start = _Start(self, scope)
-        try:
-            self._start = start
-            start.position = encode(await start.run(Effect.READ, "TIMESTAMP"))
-        except UnavailableError as failure:
-            start.failure = failure
-            raise
-        finally:
-            start.ended = True
-            while start.waiters:
-                start.waiters.pop().set()
-        return start.position
+            return await start.join(scope)
+        start = self._start = _Start(self)
+        return await start.send(scope)
 
     async def await_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
         """Return the next page of a cursor. With fresh, a new multiplexer prefers a new connection."""
