@@ -43,6 +43,8 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			r := health.Resources{Build: build, MemoryBytes: nodeinfo.Memory().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
 			r.Mappings, r.MappingsMax = n.Store().Mappings()
+			r.Clients = k.server.Stats().Connections
+			r.ClientsMax = k.server.MaxClients()
 			r.HangingFiles = reread.Hanging(hangingAfter)
 			if k.network != nil { // A simulation has neither a transport nor a log buffer.
 				r.CopiedBytes = k.network.StreamedBytes()

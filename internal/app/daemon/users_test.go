@@ -89,6 +89,22 @@ func TestStatusShowsANodeThatRefusesClients(t *testing.T) {
 	})
 }
 
+func TestStatusWarnsOfTooLittleRoomForClients(t *testing.T) {
+	simulate(t, configWith(t, "clients-max", "3"), 3, func(s *simulated) {
+		var admins []*pipeClient
+		for i := range 6 {
+			admins = append(admins, s.keep(i%3, "PING"))
+		}
+		s.expectStatus(0, health.Healthy, "")
+		s.keep(1, "PING")
+		s.expectStatus(0, health.Healthy, "if n1 fails, the other nodes have room for 2 of its 3 client connections; raise clients-max")
+		for _, admin := range admins {
+			admin.want("OK", "CONFIG SET clients-max 4")
+		}
+		s.expectStatus(0, health.Healthy, "")
+	})
+}
+
 func TestAdministratorsGetInAtClientsMax(t *testing.T) {
 	simulate(t, configWith(t, "clients-max", "3"), 1, func(s *simulated) {
 		own := s.keep(0, "ACL SETUSER app on >pw +@all -@admin ~*", "ACL SETUSER watcher on >pw +cluster|status")

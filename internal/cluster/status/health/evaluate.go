@@ -291,6 +291,7 @@ func (v *view) warn(r *Report) {
 	}
 	r.Warnings = append(r.Warnings, r.diskWarnings()...)
 	r.Warnings = append(r.Warnings, v.zoneWarnings(r)...)
+	r.Warnings = append(r.Warnings, r.clientWarnings()...)
 	active := v.state.ActiveNodes()
 	if factor := min(active-1+active%2, 5); factor/2 > (v.state.Replication-1)/2 && v.suitsZones(factor) {
 		add("%d nodes could tolerate the loss of %d, but replication-factor is %d; run CONFIG SET replication-factor %d",
