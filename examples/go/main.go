@@ -30,6 +30,7 @@ var examples = map[string]struct {
 	"cancel":   {"ARTICLE ORDER", 2, runCancel},
 	"register": {"SERVICE HOST:PORT", 2, runRegister},
 	"discover": {"SERVICE", 1, runDiscover},
+	"follow":   {"SERVICE", 1, runFollow},
 	"flags":    {"NAME", 1, runFlags},
 }
 

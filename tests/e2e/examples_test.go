@@ -202,10 +202,26 @@ func (e *examples) inventory() {
 }
 
 func (e *examples) discovery() {
-	goes, _ := e.begins(nil, "register", "web", "b:2")
+	goes, registrations := e.begins(nil, "register", "web", "b:2")
+	lease := strings.TrimPrefix(e.line(registrations), "registered with lease ")
+	_, updates := e.begins(nil, "follow", "web")
+	expectUpdate := func(want string) {
+		e.t.Helper()
+		if got := e.line(updates); got != want {
+			e.t.Fatalf("the consumer prints %s, want %s", got, want)
+		}
+	}
+	expectUpdate("[b:2]")
 	shell, out := e.begins(nil, "register.sh", "web", "a:1", "sh", "-c", "echo; exec sleep 600")
 	e.line(out)
 	e.until("[a:1 b:2]")
+	expectUpdate("[a:1 b:2]")
+
+	expect(e.t, connect(e.t, e.s.Listen), "1", "LEASE", "REVOKE", lease)
+	expectUpdate("[a:1]")
+	e.line(registrations)
+	expectUpdate("[a:1 b:2]")
+
 	shell.Process.Signal(syscall.SIGTERM)
 	goes.Process.Signal(os.Interrupt)
 	if err := goes.Wait(); err != nil {
