@@ -10,9 +10,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
+
+	"kahuna/tests/bench/cgroup"
 )
 
 // The caps are the defaults of a common cloud volume.
@@ -22,7 +22,6 @@ const (
 )
 
 const (
-	cgroupRoot = "/sys/fs/cgroup"
 	imageDir   = "/dev/shm"
 	imageBytes = 20 << 30 // only the written blocks take memory
 )
@@ -30,7 +29,7 @@ const (
 // Disk is a mounted file system and its cgroup.
 type Disk struct {
 	dir    string
-	cgroup string
+	cgroup *cgroup.Group
 }
 
 // Mount mounts a new, empty disk on dir. The caller must call Remove.
@@ -38,37 +37,39 @@ func Mount(dir string) (*Disk, error) {
 	if uid := os.Geteuid(); uid != 0 {
 		return nil, fmt.Errorf("user %d cannot create loop devices and cgroups; run as root", uid)
 	}
-	c, err := findController(cgroupRoot)
+	group, err := cgroup.New(cgroup.Root, cgroup.IO)
 	if err != nil {
 		return nil, err
 	}
-	cgroup, err := os.MkdirTemp(c.dir, "kahuna-bench-")
-	if err != nil {
-		return nil, fmt.Errorf("create a cgroup: %w; run where %s is writable", err, c.dir)
-	}
 	if err := mountImage(dir); err != nil {
-		return nil, errors.Join(err, os.Remove(cgroup))
+		return nil, errors.Join(err, group.Remove())
 	}
-	d := &Disk{dir: dir, cgroup: cgroup}
-	device, err := run("mountpoint", "--fs-devno", dir)
-	if err == nil {
-		err = c.limit(cgroup, device)
-	}
-	if err != nil {
+	d := &Disk{dir: dir, cgroup: group}
+	if err := d.limit(); err != nil {
 		return nil, errors.Join(err, d.Remove())
 	}
 	return d, nil
 }
 
-// Attach subjects a process to the disk's caps.
-func (d *Disk) Attach(pid int) error {
-	return os.WriteFile(filepath.Join(d.cgroup, "cgroup.procs"), fmt.Append(nil, pid), 0o600)
+// limit caps the cgroup's writes to the disk.
+func (d *Disk) limit() error {
+	device, err := run("mountpoint", "--fs-devno", d.dir)
+	if err != nil {
+		return err
+	}
+	if err := d.cgroup.LimitWrites(device, BytesPerSecond, WritesPerSecond); err != nil {
+		return fmt.Errorf("cap device %s: %w; use a kernel with CONFIG_BLK_DEV_THROTTLING", device, err)
+	}
+	return nil
 }
+
+// Attach subjects a process to the disk's caps.
+func (d *Disk) Attach(pid int) error { return d.cgroup.Attach(pid) }
 
 // Remove removes the file system, the loop device and the cgroup. The attached processes must have exited.
 func (d *Disk) Remove() error {
 	_, err := run("umount", "--lazy", d.dir)
-	return errors.Join(err, os.Remove(d.cgroup))
+	return errors.Join(err, d.cgroup.Remove())
 }
 
 // mountImage mounts a new file system. It unlinks the image, so the unmount frees both the loop device and the memory.
@@ -100,39 +101,4 @@ func run(program string, args ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w: %q", cmd, err, text)
 	}
 	return text, nil
-}
-
-// controller is a cgroup hierarchy that can cap block devices.
-type controller struct {
-	dir string
-	// rules maps each file of a cgroup to the text that follows the device's number.
-	rules map[string]string
-}
-
-// findController returns the controller of either version under root. It never enables one, because that would affect
-// other cgroups.
-func findController(root string) (controller, error) {
-	blkio := filepath.Join(root, "blkio")
-	if _, err := os.Stat(blkio); err == nil {
-		return controller{blkio, map[string]string{
-			"blkio.throttle.write_bps_device":  fmt.Sprint(BytesPerSecond),
-			"blkio.throttle.write_iops_device": fmt.Sprint(WritesPerSecond),
-		}}, nil
-	}
-	control := filepath.Join(root, "cgroup.subtree_control")
-	enabled, err := os.ReadFile(control)
-	if err != nil || !slices.Contains(strings.Fields(string(enabled)), "io") {
-		return controller{}, fmt.Errorf("no cgroup controller caps disks; on Linux, mount %s or write +io to %s", blkio, control)
-	}
-	return controller{root, map[string]string{"io.max": fmt.Sprintf("wbps=%d wiops=%d", BytesPerSecond, WritesPerSecond)}}, nil
-}
-
-// limit caps a cgroup's writes to the device, which has the form MAJOR:MINOR.
-func (c controller) limit(cgroup, device string) error {
-	for file, rule := range c.rules {
-		if err := os.WriteFile(filepath.Join(cgroup, file), []byte(device+" "+rule), 0o600); err != nil {
-			return fmt.Errorf("cap device %s: %w; use a kernel with CONFIG_BLK_DEV_THROTTLING", device, err)
-		}
-	}
-	return nil
 }
