@@ -4,7 +4,7 @@
 //
 //	go run -C tests/bench . [flags]
 //
-// The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or no operations),
+// The exit code is 1 if a cell failed (more than 0.1% errors, a lost connection or session, or no operations),
 // 2 for invalid flags and 130 after an interrupt. A failed or interrupted run still prints the results that it has.
 package main
 

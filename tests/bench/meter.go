@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"time"
 
@@ -20,7 +21,7 @@ type meter struct {
 // ok.
 type counters struct {
 	server, client *system.Usage
-	nodes          []time.Duration // the CPU time of each server process
+	nodes          []system.Usage // of each server process
 	syncs          float64
 	syncsOK        bool
 }
@@ -32,7 +33,7 @@ func (c *counters) readUsage(inst *system.Instance) {
 	}
 	for _, pid := range inst.PIDs() {
 		if u, err := system.ReadUsage(pid); err == nil {
-			c.nodes = append(c.nodes, u.CPU)
+			c.nodes = append(c.nodes, u)
 		}
 	}
 	if u, err := system.ReadUsage(os.Getpid()); err == nil {
@@ -76,7 +77,7 @@ func (m meter) add(out report.Metrics, ops float64) {
 		}
 	}
 	for i := 0; i < len(m.end.nodes) && len(m.end.nodes) == len(m.begin.nodes); i++ {
-		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i]-m.begin.nodes[i])/ops*float64(max(1, m.clusters)))
+		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i].CPU-m.begin.nodes[i].CPU)/ops*float64(max(1, m.clusters)))
 	}
 	if m.begin.client != nil && m.end.client != nil {
 		out[report.ClientCPU] = microseconds(m.end.client.CPU-m.begin.client.CPU) / ops
@@ -87,3 +88,32 @@ func (m meter) add(out report.Metrics, ops float64) {
 }
 
 func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+
+// nodeRates is what the nodes have used during an interval.
+type nodeRates struct {
+	cpu     []float64 // each node's share of one core
+	written []float64 // the bytes per second of each node for which they are known
+}
+
+// measureNodes returns what the nodes use during d.
+func measureNodes(ctx context.Context, inst *system.Instance, d time.Duration) (rates nodeRates, err error) {
+	var m meter
+	m.begin.readUsage(inst)
+	began := time.Now()
+	if err := pause(ctx, d); err != nil {
+		return rates, err
+	}
+	m.end.readUsage(inst)
+	seconds := time.Since(began).Seconds()
+	if min(len(m.begin.nodes), len(m.end.nodes)) < len(inst.Addrs) {
+		return rates, errors.Join(errors.New("reading the usage of a node from /proc failed"), inst.Exited())
+	}
+	for n, end := range m.end.nodes {
+		begin := m.begin.nodes[n]
+		rates.cpu = append(rates.cpu, (end.CPU-begin.CPU).Seconds()/seconds)
+		if begin.WrittenBytes >= 0 && end.WrittenBytes >= 0 {
+			rates.written = append(rates.written, float64(end.WrittenBytes-begin.WrittenBytes)/seconds)
+		}
+	}
+	return rates, nil
+}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"kahuna/tests/bench/fleet"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -18,14 +19,16 @@ import (
 
 // Upper bounds of the flags.
 const (
-	roundsMax    = 100
-	clientsMax   = 10_000
-	secondsMax   = 600
-	nodesMax     = 9
-	rateMax      = 10_000_000
-	cloudRateMax = 20_000 // the part "cloud" keeps all planned arrivals in memory
-	sustainMax   = time.Hour
-	roundTripMax = 200 * time.Millisecond // a fifth of the election timeout
+	roundsMax      = 100
+	clientsMax     = 10_000
+	secondsMax     = 600
+	instancesMax   = 100_000
+	partitionsMax  = 64
+	nodesMax       = 9
+	rateMax        = 10_000_000
+	poissonRateMax = 20_000 // the parts "cloud" and "fleet" keep all planned arrivals in memory
+	sustainMax     = time.Hour
+	roundTripMax   = 200 * time.Millisecond // a fifth of the election timeout
 )
 
 // options holds the flags.
@@ -58,6 +61,13 @@ type options struct {
 	json          string
 	plots         string
 	profiles      string
+
+	// The remaining options belong to the part "fleet".
+	instances  int
+	partitions int
+	spread     bool
+	tls        bool
+	faults     []string
 }
 
 // rawOptions holds the flags that parseOptions converts.
@@ -65,6 +75,7 @@ type rawOptions struct {
 	parts, baselineParts string
 	systems, workloads   string
 	nodes, roundTrips    string
+	faults               string
 	seconds              float64
 }
 
@@ -83,7 +94,9 @@ scale:       the capacity of --scale-nodes nodes for SET, GET and locks, against
 sustained:   pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
              while the cluster collects those versions; other parts run in between
 cloud:       the latency of writes that arrive at random, on capped disks: the workloads disk-1 and disk-3 write large values
-             to 1 and 3 nodes, and zones also delays syncs and messages; needs Linux, root, loop devices and cgroups`
+             to 1 and 3 nodes, and zones also delays syncs and messages; needs Linux, root, loop devices and cgroups
+fleet:       what --instances idle clients cost 3 nodes of Kahuna, etcd and ZooKeeper, and what they lose in --faults;
+             its workloads are idle and the names of the faults; needs Linux`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
@@ -96,7 +109,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
 		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 120 in the part cloud)")
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 120 in the part cloud; 15 in the part fleet)")
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 3, by part)")
 	fs.DurationVar(&o.warmup, "warmup", 3*time.Minute, "longest time for which a system is kept under load until its rate is level; 0 measures cold systems")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
@@ -109,8 +122,14 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
-	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the part cloud")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0, --rest 0 and --no-collection")
+	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the parts cloud and fleet")
+	fs.IntVar(&o.instances, "instances", 1000, "number of instances in the part fleet")
+	fs.IntVar(&o.partitions, "partitions", 1, "number of Kahuna's partitions in the part fleet")
+	fs.BoolVar(&o.spread, "spread", false, "set the option Spread of Kahuna's clients in the part fleet")
+	fs.BoolVar(&o.tls, "tls", false, "make Kahuna require TLS and a password in the part fleet")
+	fs.StringVar(&raw.faults, "faults", "", "comma-separated faults of Kahuna in the part fleet: kill (of the leader), freeze (of the leader), "+
+		"restart (rolling), cpu (a shortage; needs root and cgroups)")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0, --rest 0, --no-collection, and a tenth of the times of a fleet")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
@@ -126,13 +145,17 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 		return o, err
 	}
 	err := errors.Join(o.checkNumbers(raw.seconds), o.convert(raw))
+	hasFleet := slices.Contains(o.parts, report.Fleet)
+	hasPoisson := hasFleet || slices.Contains(o.parts, report.Cloud)
 	switch {
 	case fs.NArg() > 0:
 		err = fmt.Errorf("unexpected argument %q", fs.Arg(0))
-	case slices.Contains(o.parts, report.Cloud) && o.rate > cloudRateMax:
-		err = fmt.Errorf("--rate must be at most %d in the part cloud, got %g", cloudRateMax, o.rate)
+	case hasPoisson && o.rate > poissonRateMax:
+		err = fmt.Errorf("--rate must be at most %d in the parts cloud and fleet, got %g", poissonRateMax, o.rate)
 	case err == nil && len(o.stages()) == 0:
 		err = errors.New("--parts, --systems, --nodes and --workloads leave nothing to measure; see --help")
+	case err == nil && hasFleet:
+		err = fleet.CheckFileLimit(o.instances)
 	}
 	if err != nil {
 		fmt.Fprintln(out, "bench:", err)
@@ -150,6 +173,10 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--rate must be 0 to %d, got %g", int64(rateMax), o.rate)
 	case o.clients < 1 || o.clients > clientsMax:
 		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
+	case o.instances < 1 || o.instances > instancesMax:
+		return fmt.Errorf("--instances must be 1 to %d, got %d", instancesMax, o.instances)
+	case o.partitions < 1 || o.partitions > partitionsMax:
+		return fmt.Errorf("--partitions must be 1 to %d, got %d", partitionsMax, o.partitions)
 	case o.scaleNodes != 6 && o.scaleNodes != 9:
 		return fmt.Errorf("--scale-nodes must be 6 or 9, got %d", o.scaleNodes)
 	case o.warmup < 0 || o.warmup > sustainMax:
@@ -176,12 +203,15 @@ func (o *options) convert(raw rawOptions) error {
 		o.warmup, o.grow, o.rest = 0, 0, 0
 	}
 	o.measure = time.Duration(raw.seconds * float64(time.Second))
-	var errs [6]error
+	var errs [7]error
 	o.parts, errs[0] = parseList("--parts", raw.parts, oneOf(allParts))
 	o.systems, errs[1] = parseList("--systems", raw.systems, oneOf(allSystems))
 	o.nodes, errs[2] = parseList("--nodes", raw.nodes, parseNodes)
 	o.roundTrips, errs[4] = parseList("--round-trips", raw.roundTrips, parseRoundTrip)
 	o.baselineParts, errs[3] = parseList("--baseline-parts", raw.baselineParts, oneOf(allParts))
+	if raw.faults != "" {
+		o.faults, errs[6] = parseList("--faults", raw.faults, oneOf(allFaults))
+	}
 	if raw.workloads != "" {
 		if o.workloads, errs[5] = regexp.Compile(raw.workloads); errs[5] != nil {
 			errs[5] = fmt.Errorf("--workloads: %w", errs[5])

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/tests/bench/fleet"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -28,10 +29,10 @@ type group struct {
 	workloads []workload.Workload
 }
 
-// defaultParts are the parts that need no privileges.
+// defaultParts are the parts that need no privileges and no raised limits.
 var defaultParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
 
-var allParts = append(slices.Clone(defaultParts), report.Cloud)
+var allParts = append(slices.Clone(defaultParts), report.Cloud, report.Fleet)
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
 // Redis, and a cluster with etcd.
@@ -49,7 +50,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
 	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
-		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages())
+		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages(), o.fleetStages())
 	for _, s := range all {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {
@@ -170,6 +171,24 @@ func (o *options) cloudStages() (stages []stage) {
 	zones := report.Setup{Nodes: 3, Keys: 1000, Rate: 1000, ValueBytes: workload.ValueBytes,
 		RoundTrip: 700 * time.Microsecond, SyncDelay: 2 * time.Millisecond}
 	return append(stages, stage{rounds: 3, measure: 20 * time.Second, groups: newGroup(workload.IDZones, zones, systems...)})
+}
+
+// fleetStages measures an idle fleet on each system, and then each fault on Kahuna. A fleet cannot pause, and does not
+// replace its losses, so each cell has its own stage.
+func (o *options) fleetStages() (stages []stage) {
+	setup := report.Setup{Nodes: 3, Partitions: o.partitions, Splits: o.partitions == 1, Rate: cmp.Or(o.rate, 100),
+		Instances: o.instances, Spread: o.spread, TLS: o.tls}
+	add := func(id string, systems ...string) {
+		for _, name := range o.included(systems...) {
+			g := group{report.Fleet, setup, []string{name}, o.matching([]workload.Workload{{ID: id, Clients: o.instances}})}
+			stages = append(stages, stage{rounds: 3, measure: fleet.TTL, groups: []group{g}})
+		}
+	}
+	add(report.FleetIdle, system.Kahuna, system.Baseline, system.Etcd, system.ZooKeeper)
+	for _, fault := range o.faults {
+		add(fault, system.Kahuna, system.Baseline)
+	}
+	return stages
 }
 
 // storesStages compares one node of Kahuna and of etcd with large values, and then with many keys. The memory budget

@@ -43,13 +43,16 @@ type target struct {
 	report *report.Report
 	found  *report.System
 	inst   *system.Instance
-	driver workload.Driver
-	leader int  // the node that all clients connect to, if the system has them at the leader
-	lost   bool // it has failed, so its remaining cells are skipped
+	driver workload.Driver // nil in the part "fleet"
+	leader int             // the node that all clients connect to, if the system has them at the leader
+	lost   bool            // it has failed, so its remaining cells are skipped
 }
 
 // runStage returns a report for each group of the stage, or none if it was interrupted. It stops the stage's servers.
 func (b *bench) runStage(ctx context.Context, s stage) []*report.Report {
+	if s.groups[0].part == report.Fleet {
+		return b.runFleet(ctx, s)
+	}
 	if g := s.groups[0]; g.setup.SyncDelay > 0 {
 		// The injector of each node blocks in a system call, where it keeps one of the runtime's processors for up to
 		// 10 ms. Without spare processors, the clients and proxies would wait that long.
@@ -120,6 +123,9 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	}
 	t.found.Version = t.inst.System.Version(ctx)
 	t.found.ReadyMs = milliseconds(t.inst.Ready)
+	if t.group.part == report.Fleet {
+		return nil
+	}
 	if t.group.part == report.Recipes {
 		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)
 		return err
@@ -165,6 +171,12 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	if err != nil {
 		return nil, err
 	}
+	isKahuna := key.name == system.Kahuna || key.name == system.Baseline
+	if key.setup.TLS && isKahuna {
+		if err := s.Secure(parent); err != nil {
+			return nil, err
+		}
+	}
 	inst, err := system.Start(ctx, s, parent)
 	if err != nil {
 		return nil, err
@@ -205,7 +217,9 @@ func (r *stageRun) onEachCluster(ctx context.Context, do func(*target, context.C
 // stop stops all systems, even if one fails to stop. It may be called again.
 func (r *stageRun) stop() {
 	for _, t := range r.targets {
-		_ = t.driver.Close() // its connections end with the server anyway
+		if t.driver != nil {
+			_ = t.driver.Close() // its connections end with the server anyway
+		}
 	}
 	r.targets = nil
 	for _, inst := range r.running {

@@ -20,6 +20,7 @@ const (
 	Pessimistic = "pessimistic"
 	Sustained   = "sustained"
 	Cloud       = "cloud"
+	Fleet       = "fleet"
 )
 
 // Setup describes the clusters of a report.
@@ -35,7 +36,10 @@ type Setup struct {
 	Splits      bool          `json:"splits"`                  // Kahuna may split and merge partitions
 	SyncDelay   time.Duration `json:"sync_delay_ns,omitempty"` // added to each sync
 	CappedDisks bool          `json:"capped_disks,omitempty"`  // each node has a disk of package disk
-	Rate        float64       `json:"rate,omitempty"`          // random arrivals per second in the part Cloud
+	Rate        float64       `json:"rate,omitempty"`          // random arrivals per second in the parts Cloud and Fleet
+	Instances   int           `json:"instances,omitempty"`     // the size of the fleet
+	Spread      bool          `json:"spread,omitempty"`        // Kahuna's instances set client.Options.Spread
+	TLS         bool          `json:"tls,omitempty"`           // Kahuna requires TLS and a password
 }
 
 // String describes the setup, for example "3 nodes, 1 partition, 10,000 keys".
@@ -47,7 +51,21 @@ func (s Setup) String() string {
 	if s.Splits {
 		text += " at the start"
 	}
+	if s.Instances > 0 {
+		return text + ", " + s.fleet()
+	}
 	return text + ", " + s.store() + s.delays()
+}
+
+func (s Setup) fleet() string {
+	text := count(s.Instances, "instance")
+	if s.Spread {
+		text += ", spread"
+	}
+	if s.TLS {
+		text += ", TLS and a password for Kahuna"
+	}
+	return text
 }
 
 // delays describes the added delays, each after a comma.

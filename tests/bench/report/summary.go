@@ -117,6 +117,9 @@ func (r *Run) writeSummary(b *strings.Builder) {
 	if reports := r.Part(Cloud); len(reports) > 0 {
 		writeCloud(b, reports)
 	}
+	for _, one := range r.Part(Fleet) {
+		writeFleet(b, one)
+	}
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}

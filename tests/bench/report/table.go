@@ -23,7 +23,9 @@ func (r *Run) Write(w io.Writer) error {
 	for _, one := range r.Reports {
 		fmt.Fprintf(&b, "### %s: %s\n\n", one.Part, one.Setup)
 		one.writeSystems(&b)
-		one.writeCells(&b)
+		if one.Part != Fleet {
+			one.writeCells(&b)
+		}
 	}
 	writeList(&b, "Warnings:", r.Warnings())
 	writeList(&b, "FAILED:", r.Failures())

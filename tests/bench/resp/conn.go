@@ -5,6 +5,7 @@ package resp
 
 import (
 	"bufio"
+	"crypto/tls"
 	"io"
 	"net"
 	"strconv"
@@ -25,8 +26,16 @@ type Conn struct {
 }
 
 // Dial connects to a TCP address.
-func Dial(addr string) (*Conn, error) {
-	nc, err := net.DialTimeout("tcp", addr, dialTimeout)
+func Dial(addr string) (*Conn, error) { return DialTLS(addr, nil) }
+
+// DialTLS is like Dial, but uses TLS unless config is nil.
+func DialTLS(addr string, config *tls.Config) (*Conn, error) {
+	tcp := &net.Dialer{Timeout: dialTimeout}
+	dial := tcp.Dial
+	if config != nil {
+		dial = (&tls.Dialer{NetDialer: tcp, Config: config}).Dial
+	}
+	nc, err := dial("tcp", addr)
 	if err != nil {
 		return nil, err
 	}

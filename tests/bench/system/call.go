@@ -30,15 +30,12 @@ func (v value) field(name string) value {
 const callTimeout = 10 * time.Second
 
 // call runs one command on a new connection.
-func call(addr string, args ...string) (value, error) {
-	c, err := resp.Dial(addr)
+func (cr Credentials) call(addr string, args ...string) (value, error) {
+	c, err := cr.dial(addr, callTimeout)
 	if err != nil {
 		return value{}, err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(callTimeout)); err != nil {
-		return value{}, err
-	}
 	var r resp.Reply
 	if err := c.Call(&r, args...); err != nil {
 		return value{}, err

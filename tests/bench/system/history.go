@@ -11,7 +11,7 @@ import (
 
 // SetRetention sets the history retention of a Kahuna cluster.
 func (i *Instance) SetRetention(d time.Duration) error {
-	_, err := call(i.Addrs[0], "CONFIG", "SET", "history-retention-ms", fmt.Sprint(d.Milliseconds()))
+	_, err := i.System.Credentials.call(i.Addrs[0], "CONFIG", "SET", "history-retention-ms", fmt.Sprint(d.Milliseconds()))
 	return err
 }
 

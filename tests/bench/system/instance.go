@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"kahuna/tests/bench/cgroup"
 	"kahuna/tests/bench/delay"
 	"kahuna/tests/bench/disk"
 	"kahuna/tests/framework"
@@ -34,6 +35,7 @@ type Instance struct {
 	processes  []*framework.Process
 	proxies    []*delay.Proxy
 	disks      []*disk.Disk
+	cpuGroups  []*cgroup.Group
 }
 
 // Start starts the system in a directory under parent and waits until it serves. On an error it
@@ -109,7 +111,7 @@ func (i *Instance) startProxies(addrs []string) error {
 // startNode creates the data directory of node n and starts its process.
 func (i *Instance) startNode(nodes [][]string, n int) error {
 	s := i.System
-	data := filepath.Join(i.dir, fmt.Sprint("data", n))
+	data := i.dataPath(n)
 	if err := os.MkdirAll(data, 0o700); err != nil {
 		return err
 	}
@@ -125,13 +127,7 @@ func (i *Instance) startNode(nodes [][]string, n int) error {
 			return err
 		}
 	}
-	cmd := s.command(data, nodes, n)
-	if s.SyncDelay > 0 {
-		if err := delaySyncs(cmd, s.SyncDelay); err != nil {
-			return err
-		}
-	}
-	p, err := framework.StartProcess(cmd, i.logPath(n))
+	p, err := i.startProcess(n)
 	if err != nil {
 		return err
 	}
@@ -142,23 +138,36 @@ func (i *Instance) startNode(nodes [][]string, n int) error {
 	return nil
 }
 
+// startProcess starts the process of node n on its data directory.
+func (i *Instance) startProcess(n int) (*framework.Process, error) {
+	s := i.System
+	cmd := s.command(i.dataPath(n), i.Listen, n)
+	if s.SyncDelay > 0 {
+		if err := delaySyncs(cmd, s.SyncDelay); err != nil {
+			return nil, err
+		}
+	}
+	return framework.StartProcess(cmd, i.logPath(n))
+}
+
 func (i *Instance) awaitNode(ctx context.Context, n int) error {
-	if err := i.awaitReady(ctx, i.Addrs[n], i.processes[n]); err != nil {
+	if err := awaitReady(ctx, i.processes[n], i.System.probe, i.Addrs[n]); err != nil {
 		return fmt.Errorf("%s is not ready: %w; its log ends: %s", i.System.Name, err, tail(i.logPath(n)))
 	}
 	return nil
 }
 
-func (i *Instance) logPath(n int) string { return filepath.Join(i.dir, fmt.Sprint("log", n)) }
+func (i *Instance) dataPath(n int) string { return filepath.Join(i.dir, fmt.Sprint("data", n)) }
+func (i *Instance) logPath(n int) string  { return filepath.Join(i.dir, fmt.Sprint("log", n)) }
 
 // awaitReady probes until the server answers, exits, or readyTimeout has passed.
-func (i *Instance) awaitReady(ctx context.Context, addr string, p *framework.Process) error {
+func awaitReady(ctx context.Context, p *framework.Process, probe func(context.Context, string) error, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	ticker := time.NewTicker(readyPoll)
 	defer ticker.Stop()
 	for {
-		err := i.System.probe(ctx, addr)
+		err := probe(ctx, addr)
 		if err == nil {
 			return nil
 		}
@@ -191,7 +200,7 @@ func (i *Instance) Exited() error {
 	return nil
 }
 
-// Stop kills the servers and removes their disks and directory. A graceful shutdown would spend seconds on
+// Stop kills the servers and removes their disks, cgroups and directory. A graceful shutdown would spend seconds on
 // leadership transfers and on data that is discarded.
 func (i *Instance) Stop() error {
 	var all sync.WaitGroup
@@ -208,6 +217,10 @@ func (i *Instance) Stop() error {
 		err = errors.Join(err, d.Remove())
 	}
 	i.disks = nil
+	for _, g := range i.cpuGroups {
+		err = errors.Join(err, g.Remove())
+	}
+	i.cpuGroups = nil
 	return errors.Join(err, os.RemoveAll(i.dir))
 }
 

@@ -85,13 +85,13 @@ func (i *Instance) Layout() (all Layout, err error) {
 // layoutOf reads the layout of the cluster that begins with a node. Each node reports its own leaderships, so they
 // are never a cached view of another node.
 func (i *Instance) layoutOf(first int) (l Layout, err error) {
-	list, err := call(i.Addrs[first], "PARTITION", "LIST")
+	list, err := i.System.Credentials.call(i.Addrs[first], "PARTITION", "LIST")
 	if err != nil {
 		return l, err
 	}
 	leaders := map[int]int{}
 	for n := first; n < first+i.clusterSize(); n++ {
-		info, err := call(i.Addrs[n], "INFO", "cluster")
+		info, err := i.System.Credentials.call(i.Addrs[n], "INFO", "cluster")
 		if err != nil {
 			return l, err
 		}
@@ -165,7 +165,7 @@ type SlotRange struct {
 
 // Slots returns the slot map of the Kahuna node at addr.
 func Slots(addr string) (ranges []SlotRange, err error) {
-	reply, err := call(addr, "CLUSTER", "SLOTS")
+	reply, err := Credentials{}.call(addr, "CLUSTER", "SLOTS")
 	for _, entry := range reply.items {
 		if len(entry.items) < 3 || len(entry.items[2].items) < 2 {
 			return nil, errors.New("CLUSTER SLOTS returned an entry without a node")

@@ -8,7 +8,7 @@ const (
 	Kahuna = "kahuna"
 	Redis  = "redis"
 	Etcd   = "etcd"
-	// ZooKeeper runs only the recipes and the part "cloud".
+	// ZooKeeper runs only the parts "recipes", "cloud" and "fleet".
 	ZooKeeper = "zookeeper"
 	// Baseline is the Kahuna binary given by --baseline.
 	Baseline = "baseline"

@@ -16,15 +16,12 @@ import (
 const probeTimeout = 2 * time.Second
 
 // probeRESP succeeds when a write is acknowledged.
-func probeRESP(_ context.Context, addr string) error {
-	c, err := resp.Dial(addr)
+func (cr Credentials) probeRESP(_ context.Context, addr string) error {
+	c, err := cr.dial(addr, probeTimeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
-		return err
-	}
 	var r resp.Reply
 	if err := c.Call(&r, "SET", "ready", "1"); err != nil {
 		return err
@@ -33,6 +30,12 @@ func probeRESP(_ context.Context, addr string) error {
 		return fmt.Errorf("SET answered %s", &r)
 	}
 	return nil
+}
+
+// probeReadiness succeeds when the admin port of a Kahuna node reports that the node is ready.
+func probeReadiness(ctx context.Context, addr string) error {
+	_, err := httpGet(ctx, "http://"+addr+"/readyz")
+	return err
 }
 
 // probeEtcd succeeds when a linearizable read does, which is what /health tries.

@@ -36,6 +36,9 @@ type System struct {
 	SyncDelay time.Duration
 	// CappedDisks gives each node a disk of package disk.
 	CappedDisks bool
+	// Credentials and secureArgs are set by Secure, for the clients and the nodes.
+	Credentials Credentials
+	secureArgs  []string
 
 	kahuna   bool // nodes join one at a time, and the cluster has a Layout
 	ports    int  // how many a node listens on; the first is for clients
@@ -97,7 +100,7 @@ func delaySyncs(cmd *exec.Cmd, d time.Duration) error {
 // NewKahuna is the server of this repository.
 func NewKahuna(program string) System {
 	return System{Name: Kahuna, Program: program, kahuna: true, ports: 4, peer: 2, metrics: 3, version: []string{"version"},
-		probe: probeRESP, args: kahunaArgs}
+		probe: Credentials{}.probeRESP, args: kahunaArgs}
 }
 
 func kahunaArgs(s System, dir string, nodes [][]string, n int) []string {
@@ -118,12 +121,12 @@ func kahunaArgs(s System, dir string, nodes [][]string, n int) []string {
 	if s.RoundTrip > 0 {
 		args = append(args, "--advertise-host", proxyHost)
 	}
-	return args
+	return append(args, s.secureArgs...)
 }
 
 // NewRedis is a redis-server that syncs its log before each reply.
 func NewRedis(program string) System {
-	return System{Name: Redis, Program: program, ports: 1, metrics: -1, version: []string{"--version"}, probe: probeRESP,
+	return System{Name: Redis, Program: program, ports: 1, metrics: -1, version: []string{"--version"}, probe: Credentials{}.probeRESP,
 		args: func(_ System, dir string, nodes [][]string, n int) []string {
 			host, port, _ := strings.Cut(nodes[n][0], ":")
 			return []string{"--bind", host, "--port", port, "--dir", dir, "--daemonize", "no", "--appendonly", "yes",

@@ -42,10 +42,10 @@ func TestSumSyncs(t *testing.T) {
 		"etcd_disk_backend_commit_duration_seconds_count 3\n" +
 		"kahuna_log_fsyncs_total{store=\"1\"} 2e+1\nkahuna_log_fsync_total 4\n" +
 		"kahuna_log_fsync_duration_seconds_count 4\n" // the same syncs again
-	if n, ok := sumSyncs(text); !ok || n != 37 {
+	if n, ok := sumSamples(syncCounters, text); !ok || n != 37 {
 		t.Errorf("%v %v, want 37", n, ok)
 	}
-	if _, ok := sumSyncs("go_goroutines 5\n"); ok {
+	if _, ok := sumSamples(syncCounters, "go_goroutines 5\n"); ok {
 		t.Error("no sync counter, but a sum")
 	}
 }

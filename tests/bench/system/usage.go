@@ -109,11 +109,12 @@ func (i *Instance) Syncs(ctx context.Context) (n float64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	return sumSyncs(body)
+	return sumSamples(syncCounters, body)
 }
 
-func sumSyncs(metrics string) (sum float64, ok bool) {
-	for _, m := range syncCounters.FindAllStringSubmatch(metrics, -1) {
+// sumSamples adds up the values that the first group of pattern matches.
+func sumSamples(pattern *regexp.Regexp, metrics string) (sum float64, ok bool) {
+	for _, m := range pattern.FindAllStringSubmatch(metrics, -1) {
 		if v, err := strconv.ParseFloat(m[1], 64); err == nil {
 			sum, ok = sum+v, true
 		}
