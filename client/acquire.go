@@ -165,11 +165,9 @@ func (h *claim) one(ctx context.Context, name string, until time.Time) (held []s
 		if w.slack == writePatience { // A transaction that was sent in time may finish after the bound.
 			attempt = ctx
 		}
-		ctx, stop := h.pool.monitor(attempt, c.next, w.slack)
-		defer stop()
-		err := h.takeOver(ctx, c, []string{name}, func(replace bool) error {
+		err := h.takeOver(attempt, c, []string{name}, func(replace bool) error {
 			w.newerOption = h.namesHolder()
-			r, earliest, err := w.run(ctx, c, func(wait []string) []string { return h.lockCommand(name, wait, replace) })
+			r, earliest, err := w.run(attempt, c, func(wait []string) []string { return h.lockCommand(name, wait, replace) })
 			if err == nil {
 				held = h.granted(name, r, earliest)
 			}

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -14,7 +12,8 @@ import (
 //   - If it knows or can ask how long a request takes, it leaves a connection that stays silent for longer (doPatiently).
 //   - Otherwise it sends PING on another connection (whileAlive). Behind a load balancer, that may reach another node.
 //
-// The second also lets the pool leave a frozen leader as soon as the cluster has replaced it.
+// The second also lets the pool leave a frozen leader as soon as the cluster has replaced it. A pool that only waits sends
+// no PING while the replies to its slices arrive in time (monitorSlice).
 
 const (
 	// aliveInterval is the interval of liveness checks while a request is unanswered. leaderInterval replaces it
@@ -23,6 +22,8 @@ const (
 	leaderInterval = 500 * time.Millisecond
 	// leaderSuspected is how long a leader may leave a PING unanswered before the pool asks for its successor.
 	leaderSuspected = 750 * time.Millisecond
+	// idleSilence is the time without any reply after which a pool that only waits checks the server.
+	idleSilence = waitSlice + time.Second
 
 	// repeatPatience is the silence after which a request is repeated if that is safe.
 	repeatPatience = aliveInterval + callTimeout
@@ -99,21 +100,38 @@ func (p *Pool) monitor(ctx context.Context, addr int, patience time.Duration) (_
 	return p.whileLeading(ctx, addr)
 }
 
+// monitorSlice is monitor for a request that blocks for a slice, after which its reply has a slack. An idle pool checks
+// the server only if no slice or renewal has had a reply there for idleSilence. A slow server thus gets no checks.
+func (p *Pool) monitorSlice(ctx context.Context, addr int, slack time.Duration) (_ context.Context, stop func()) {
+	role := p.roleOf(addr)
+	switch {
+	case role.leads() && role.busy:
+		return p.whileAlive(ctx, addr)
+	case !role.leads() && slack <= repeatPatience:
+		return ctx, func() {}
+	}
+	return watchdog(ctx, idleSilence, func(ctx context.Context) {
+		if g := p.pingers[addr]; g.awaitIdleSilence(ctx) {
+			g.awaitSilence(ctx, role, repeatPatience-idleSilence)
+		}
+	})
+}
+
 // whileAlive returns a context that also ends when the server at an address stops replying to PING.
 func (p *Pool) whileAlive(ctx context.Context, addr int) (_ context.Context, stop func()) {
 	role := p.roleOf(addr)
+	return watchdog(ctx, role.checkInterval(), func(ctx context.Context) { p.pingers[addr].awaitSilence(ctx, role, callTimeout) })
+}
+
+// watchdog returns a context that also ends with errSilent when await returns. It calls await after a delay.
+func watchdog(ctx context.Context, delay time.Duration, await func(context.Context)) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	watchdog := time.AfterFunc(role.checkInterval(), func() {
-		check := p.joinCheck(addr, role)
-		defer p.leaveCheck(check)
-		select {
-		case <-ctx.Done():
-		case <-check.silent:
-			cancel(errSilent)
-		}
+	timer := time.AfterFunc(delay, func() {
+		await(ctx)
+		cancel(errSilent)
 	})
 	return ctx, func() {
-		watchdog.Stop()
+		timer.Stop()
 		cancel(nil)
 	}
 }
@@ -133,95 +151,11 @@ func (r role) checkInterval() time.Duration {
 	return aliveInterval
 }
 
-// livenessCheck pings one server over one connection, for all requests that wait there.
-type livenessCheck struct {
-	silent chan struct{} // closed when the server is silent
-	// Pool.mu guards these.
-	requests int
-	left     time.Time // when the last request left
-}
-
-// joinCheck returns the check of the address with an index, and starts it if necessary. The caller
-// must call leaveCheck.
-func (p *Pool) joinCheck(addr int, r role) *livenessCheck {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.checks[addr] == nil {
-		p.checks[addr] = &livenessCheck{silent: make(chan struct{})}
-		go p.runCheck(addr, r)
-	}
-	p.checks[addr].requests++
-	return p.checks[addr]
-}
-
-func (p *Pool) leaveCheck(check *livenessCheck) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	check.requests--
-	check.left = time.Now()
-}
-
 // newClientAt returns a Client outside the pool, which uses only the address with an index.
 func (p *Pool) newClientAt(addr int) *Client {
 	o := p.o
 	o.Addrs = o.Addrs[addr : addr+1]
 	return newClient(o, p.resolvers[addr:addr+1])
-}
-
-func (p *Pool) runCheck(addr int, r role) {
-	c := p.newClientAt(addr)
-	defer c.Close()
-	for {
-		silent := p.isSilent(c, addr, r)
-		if !silent {
-			r = p.roleOf(addr)
-			sleep(p.open, r.checkInterval())
-		}
-		if p.endCheck(addr, silent) {
-			return
-		}
-	}
-}
-
-// endCheck ends the check of an address if the server is silent or no request has needed the check for a while.
-func (p *Pool) endCheck(addr int, silent bool) (ended bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	check := p.checks[addr]
-	closed := p.open.Err() != nil
-	if !silent && !closed && (check.requests > 0 || time.Since(check.left) < aliveInterval) {
-		return false
-	}
-	if silent && !closed {
-		close(check.silent)
-	}
-	p.checks[addr] = nil
-	return true
-}
-
-// isSilent reports whether the server of c sends no reply at all. An error reply counts as a reply. A leader
-// has only until another node has replaced it.
-func (p *Pool) isSilent(c *Client, addr int, r role) bool {
-	ctx, cancel := context.WithTimeout(p.open, callTimeout)
-	defer cancel()
-	// A node that stops has given up its leaderships and refuses connections, but it still completes its requests.
-	var stopping atomic.Bool
-	if r.leads() {
-		suspicion := time.AfterFunc(leaderSuspected, func() {
-			p.awaitSuccessor(ctx, addr, r)
-			if !stopping.Load() {
-				cancel()
-			}
-		})
-		defer suspicion.Stop()
-	}
-	err := c.Try(ctx, Policy{Repeatable: true, Harmless: true}, func(ctx context.Context) error {
-		err := c.ping(ctx)
-		stopping.Store(errors.Is(err, syscall.ECONNREFUSED))
-		return err
-	})
-	_, replied := errors.AsType[*ServerError](err)
-	return err != nil && !replied
 }
 
 // pingIfIdle connects, and checks a new or idle connection. Unlike probe, it leaves the failover to its caller.

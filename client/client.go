@@ -6,7 +6,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -33,9 +35,26 @@ type Options struct {
 	// NoRouting makes a Pool send all requests to its current address instead of their leaders. A request
 	// then takes a round trip more, but the failure of another node does not leave its outcome unknown.
 	NoRouting bool
+	// Spread puts the addresses, and the IP addresses of each host name, into a random order. The processes of a
+	// fleet then use all nodes evenly. It implies NoRouting, because routes would bring them back to the leaders.
+	Spread bool
 	// LibraryName is the name that a Pool gives its connections with CLIENT SETINFO. The default is "kahuna-go", whose
 	// writes wait longer for the pessimistic transactions of a slow cluster. A Client sends no name.
 	LibraryName string
+}
+
+// orderedAddrs returns a copy of the addresses, in the order in which a client tries them.
+func (o Options) orderedAddrs() []string {
+	if o.Spread {
+		return shuffled(o.Addrs)
+	}
+	return slices.Clone(o.Addrs)
+}
+
+func shuffled(s []string) []string {
+	s = slices.Clone(s)
+	rand.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] })
+	return s
 }
 
 const (
@@ -56,6 +75,7 @@ type Client struct {
 
 // New returns a Client that is not connected yet.
 func New(o Options) *Client {
+	o.Addrs = o.orderedAddrs()
 	o.LibraryName = "" // The caller owns the state of the connection, and decides when to repeat a request.
 	return newClient(o, newResolvers(o))
 }

@@ -17,6 +17,10 @@ type conn struct {
 	replied time.Time // when the last exchange succeeded
 	// received, if it is not nil, is called whenever a part of a reply has arrived.
 	received func()
+	// onLate, if it is not nil, gets the replies of the next exchange if the connection becomes overdue in it.
+	onLate lateHandler
+	// stopReading ends Pool.readLate. It is nil if that has never run.
+	stopReading func()
 	// unsentName is the library name until handshake has sent it.
 	unsentName string
 	// plainWaits is set if the server has refused the options for the slices of a wait.
@@ -104,6 +108,7 @@ func (c *conn) stream(ctx context.Context, commands [][]string) ([]Reply, error)
 // within calls roundTrip, and interrupts it when ctx ends.
 func (c *conn) within(ctx context.Context, roundTrip func() ([]Reply, error)) ([]Reply, error) {
 	if err := context.Cause(ctx); err != nil {
+		c.onLate = nil // Nothing is sent, so all unread replies belong to other commands.
 		return nil, err
 	}
 	deadline, _ := ctx.Deadline() // the zero time means no deadline
@@ -144,6 +149,13 @@ func (c *conn) readReplies(n int) ([]Reply, error) {
 			replies = append(replies, reply)
 		}
 	}
-	c.replied = time.Now()
+	c.replied, c.onLate = time.Now(), nil
 	return replies, nil
+}
+
+// readUnread returns the replies that earlier exchanges have left.
+func (c *conn) readUnread() ([]Reply, error) {
+	n := c.unread
+	c.unread = 0
+	return c.readReplies(n)
 }

@@ -57,14 +57,14 @@ func (p *Pool) probeIdle(ctx context.Context, c *Client) error {
 	addr := c.next
 	pinging, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(pingOverdue, func() {
+	timer := time.AfterFunc(pingOverdue, func() {
 		e := p.estimators[addr].ask()
 		<-e.done
 		if e.replied && sleep(pinging, estimateLead) {
 			cancel(errSilent)
 		}
 	})
-	defer watchdog.Stop()
+	defer timer.Stop()
 	if err := c.probe(pinging); err == nil || context.Cause(pinging) != errSilent {
 		return err
 	}
@@ -104,26 +104,38 @@ func (p *Pool) put(c *Client) {
 	default:
 	}
 	p.idle[c.next] = append(p.idle[c.next], c)
-	if len(p.idle[c.next]) > idleKept && p.trimming == nil {
+	p.planTrim(c.next)
+}
+
+// keptAt returns how many idle connections to an address outlast idleTimeout. That is none if no request would go there.
+// The caller holds p.mu.
+func (p *Pool) keptAt(addr int) int {
+	if addr == p.next || p.routes.hasLeader(addr) {
+		return idleKept
+	}
+	return 0
+}
+
+// planTrim makes trimIdle due if an address has too many idle connections. The caller holds p.mu.
+func (p *Pool) planTrim(addr int) {
+	if p.trimming == nil && len(p.idle[addr]) > p.keptAt(addr) {
 		p.trimming = time.AfterFunc(idleTimeout, p.trimIdle)
 	}
 }
 
-// trimIdle closes the connections beyond idleKept that have been idle for idleTimeout.
+// trimIdle closes the connections beyond keptAt that have been idle for idleTimeout.
 func (p *Pool) trimIdle() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.trimming = nil
 	for addr, idle := range p.idle {
 		old := 0
-		for len(idle)-old > idleKept && time.Since(idle[old].conn.replied) >= idleTimeout {
+		for len(idle)-old > p.keptAt(addr) && time.Since(idle[old].conn.replied) >= idleTimeout {
 			idle[old].Close()
 			old++
 		}
 		p.idle[addr] = slices.Delete(idle, 0, old)
-		if len(p.idle[addr]) > idleKept && p.trimming == nil {
-			p.trimming = time.AfterFunc(idleTimeout, p.trimIdle)
-		}
+		p.planTrim(addr)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // server on another connection how long replies take now, and leaves its own connection once that time has passed.
 
 const (
-	// estimateInterval is the longest time between two questions. It exceeds a slice, so that an idle waiter asks none.
+	// estimateInterval is the longest time between two questions.
 	estimateInterval = 4 * time.Second
 	// estimateLead is the time after the last answer for a reply that is already on its way.
 	estimateLead = 250 * time.Millisecond
@@ -67,7 +67,6 @@ func (p *Pool) doPatiently(ctx context.Context, c *Client, pt patience, args ...
 // whileReceiving returns a context that also ends with errSilent when nothing arrives on the connection of c for too long.
 // Calls may be nested.
 func (p *Pool) whileReceiving(ctx context.Context, c *Client, pt patience) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
 	s := &silence{estimator: p.estimators[c.next], patience: pt, began: time.Now()}
 	outer := c.conn.received
 	c.conn.received = func() {
@@ -76,16 +75,12 @@ func (p *Pool) whileReceiving(ctx context.Context, c *Client, pt patience) (_ co
 			outer()
 		}
 	}
-	watchdog := time.AfterFunc(s.firstQuestion(), func() {
-		s.awaitLimit(ctx)
-		cancel(errSilent)
-	})
+	ctx, stopWatchdog := watchdog(ctx, s.firstQuestion(), s.awaitLimit)
 	return ctx, func() {
 		if c.conn != nil {
 			c.conn.received = outer
 		}
-		watchdog.Stop()
-		cancel(nil)
+		stopWatchdog()
 	}
 }
 
@@ -105,7 +100,7 @@ func (s *silence) length() time.Duration {
 
 // firstQuestion returns the length at which the request first asks for an estimate.
 func (s *silence) firstQuestion() time.Duration {
-	return min(s.patience.limit(&replyTimes{})-estimateLead, estimateInterval)
+	return min(s.patience.limit(&replyTimes{})-estimateLead, s.patience.extra+estimateInterval)
 }
 
 // awaitLimit returns when the silence has reached its limit, or ctx has ended.

@@ -29,36 +29,36 @@ type Pool struct {
 	renewer    renewer
 	checker    renewer // so that checks share no batch and no sender with renewals
 	watches    *watchMux
+	starter    watchStarter
 	acquiring  sync.WaitGroup // the calls of Acquire and Campaign
 	gates      []dialGate     // one for each address
+	pingers    []*pinger      // one for each address
 	estimators []*estimator   // one for each address
 
-	mu        sync.Mutex
-	next      int // index of the current address
-	routes    routes
-	trimming  *time.Timer // nil unless trimIdle is due
-	lastStart *watchStart // nil before the first
+	mu       sync.Mutex
+	next     int // index of the current address
+	routes   routes
+	trimming *time.Timer // nil unless trimIdle is due
 	// These have one element for each address, which may be nil.
 	idle     [][]*Client
 	reserved []*conn // for renewals; nil while in use
 	overdue  []*conn // reserved connections whose replies are late
-	checks   []*livenessCheck
 }
 
 // NewPool returns a Pool that connects on first use.
 func NewPool(o Options) *Pool {
-	o.Addrs = slices.Clone(o.Addrs)
+	o.Addrs = o.orderedAddrs()
 	o.LibraryName = cmp.Or(o.LibraryName, libraryNameDefault)
 	n := len(o.Addrs)
-	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), checks: make([]*livenessCheck, n)}
-	p.overdue = make([]*conn, n)
+	p := &Pool{o: o, idle: make([][]*Client, n), reserved: make([]*conn, n), overdue: make([]*conn, n)}
 	p.resolvers, p.clock = newResolvers(o), newClock()
 	p.routes.nodes = make([]string, n)
 	p.renewer.pool, p.renewer.schedules = p, map[*schedule]struct{}{}
 	p.checker.pool, p.checker.schedules = p, map[*schedule]struct{}{}
-	p.watches = newWatchMux(p)
+	p.watches, p.starter.pool = newWatchMux(p), p
 	for addr := range n {
 		p.estimators = append(p.estimators, &estimator{newClient: func() *Client { return p.newClientAt(addr) }})
+		p.pingers = append(p.pingers, &pinger{pool: p, addr: addr})
 		p.gates = append(p.gates, newDialGate())
 	}
 	p.keyspace.send = func(ctx context.Context, repeatable bool, args ...string) (Reply, error) {

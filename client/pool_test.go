@@ -149,7 +149,7 @@ func TestLeaseContext(t *testing.T) {
 			if err != nil || lease.ID() != 7 {
 				t.Fatalf("%v, %v", lease, err)
 			}
-			wantEnd(t, f, lease.Context(), time.Since(f.began)+at, ErrLost)
+			wantEnd(t, f, lease.Context(), at, ErrLost) // The grid absorbs the pause before the second GRANT.
 		})
 	}
 }

@@ -38,6 +38,8 @@ type renewer struct {
 	suspended time.Duration // the length of the suspends that the schedules know of
 	parts     [][]*schedule // those that wait for a sender, the most urgent first
 	senders   int           // goroutines that send parts
+	slow      bool          // the server at slowAddr has replied late; see late.go
+	slowAddr  int
 }
 
 // schedule is the state of one renewal that the renewer repeats. Its times are those of the pool's clock.
@@ -63,7 +65,7 @@ func (r *renewer) add(ctx context.Context, what renewal, ends time.Time, expires
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.schedules[s] = struct{}{}
-	r.setDue(s, ends.Add(-s.ttl*2/3))
+	r.setDue(s, s.nextDue(r.pool.clock))
 	context.AfterFunc(ctx, func() { r.remove(s) })
 }
 
@@ -73,7 +75,7 @@ func (r *renewer) remove(s *schedule) {
 	delete(r.schedules, s)
 	if len(r.schedules) == 0 {
 		r.timer.Stop()
-		r.wakes = time.Time{}
+		r.wakes, r.slow = time.Time{}, false
 	}
 }
 
@@ -222,43 +224,52 @@ func (r *renewer) nextPart() []*schedule {
 	return part
 }
 
-// batchResult is the outcome of one attempt at a batch.
-type batchResult struct {
-	began time.Time
-	// dispatched is set if the server has received the renewals, so that one of their partitions may be at fault.
-	dispatched bool
-	errs       []error // for each renewal
-}
-
 // send makes one attempt at each renewal of a batch, and plans the next ones.
 func (r *renewer) send(batch []*schedule) {
 	batch = slices.DeleteFunc(batch, func(s *schedule) bool { return s.ctx.Err() != nil })
 	if len(batch) == 0 {
 		return
 	}
-	result := r.attempt(batch)
+	plan := r.plan(batch)
+	result := r.attempt(batch, plan)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.pool.clock.now()
+	failed := transientError(result.errs) != nil
+	fast := !failed && r.pool.clock.now().Sub(result.began) < plan.timeout/2
+	if fast || failed && plan.slow {
+		r.slow = false
+	}
 	for i, s := range batch {
 		switch err := result.errs[i]; {
 		case s.ctx.Err() != nil:
 		case errors.Is(err, ErrLost):
 			s.lost(err)
 		default:
-			r.setDue(s, s.record(err, &result, now))
+			r.setDue(s, s.record(err, &result, r.pool.clock))
 		}
 	}
 }
 
+// nextDue returns the time of the next renewal, which is at most a third of the TTL after the last.
+func (s *schedule) nextDue(c *clock) time.Time {
+	last := s.ends.Add(-s.ttl)
+	return last.Add(onGrid(c.standard(last), s.ttl/3))
+}
+
+// succeed notes the success of an attempt that began at a time. The caller holds renewer.mu.
+func (s *schedule) succeed(began time.Time) {
+	s.err, s.failures, s.batchMax, s.ends = nil, 0, batchMax, began.Add(s.ttl)
+	s.expires(s.ends)
+}
+
 // record notes the outcome of an attempt, and returns when the next one is due. The caller holds renewer.mu.
-func (s *schedule) record(err error, result *batchResult, now time.Time) (due time.Time) {
-	s.err = err
+func (s *schedule) record(err error, result *batchResult, c *clock) (due time.Time) {
+	now := c.now()
 	if err == nil {
-		s.failures, s.batchMax, s.ends = 0, batchMax, result.began.Add(s.ttl)
-		s.expires(s.ends)
-		return result.began.Add(s.ttl / 3)
+		s.succeed(result.began)
+		return s.nextDue(c)
 	}
+	s.err = err
 	s.failures++
 	switch {
 	case !Unchanged(err) && !Uncertain(err):
@@ -270,59 +281,4 @@ func (s *schedule) record(err error, result *batchResult, now time.Time) (due ti
 	}
 	// The short pause lets the other parts of a batch time out too, so that all are planned together.
 	return now.Add(max(s.timeout()/16, s.timeout()/4-now.Sub(result.began)))
-}
-
-// attempt sends a batch to one server. If that fails, the pool moves on to the next server.
-func (r *renewer) attempt(batch []*schedule) batchResult {
-	renewals := make([]renewal, len(batch))
-	timeout, unanswered, fresh := callTimeout, false, false
-	for i, s := range batch {
-		renewals[i] = s.renewal
-		timeout = min(timeout, s.timeout())
-		unanswered, fresh = unanswered || broken(s.err), fresh || wantsNewConnection(s.err)
-	}
-	result := batchResult{began: r.pool.clock.now()}
-	exchange := func(ctx context.Context, c *Client) error {
-		if err := once(ctx, timeout, func(ctx context.Context) error { return c.precheck(ctx, len(batch), unanswered) }); err != nil {
-			return err
-		}
-		result.dispatched, result.errs = true, c.renewAll(ctx, renewals)
-		if i := slices.IndexFunc(result.errs, func(err error) bool { return Unchanged(err) || Uncertain(err) }); i >= 0 {
-			return result.errs[i]
-		}
-		return nil
-	}
-	limit := timeout
-	if unanswered {
-		limit = min(2*timeout, callTimeout)
-	}
-	var err error
-	if s := batch[0]; s.check {
-		err = r.pool.onceApart(s.name, limit, s.failures, exchange)
-	} else {
-		err = r.pool.onceReserved(s.name, limit, fresh, exchange)
-	}
-	if !result.dispatched {
-		result.errs = slices.Repeat([]error{err}, len(batch))
-	}
-	return result
-}
-
-// precheck connects and checks the server before it gets a batch of renewals. That tells a failed server from a failed
-// partition, which saves splitting the batch.
-func (c *Client) precheck(ctx context.Context, renewals int, unanswered bool) error {
-	if err := c.connect(ctx); err != nil {
-		return err
-	}
-	var err error
-	switch {
-	case unanswered:
-		_, err = c.Do(ctx, "TIMESTAMP")
-	case renewals > 1 && !c.conn.trusted():
-		err = c.ping(ctx)
-	}
-	if Unchanged(err) || Uncertain(err) {
-		return err
-	}
-	return nil // The user may lack the permission for these commands.
 }

@@ -13,7 +13,7 @@ import (
 // becomes the pool's reserved connection to that server, and no other request may use it.
 //
 // If a request times out on that connection, the next attempt opens a new one, which the server may refuse. The old
-// connection therefore stays open as the overdue one, until a request of a holder succeeds.
+// connection therefore stays open as the overdue one, until a request of a holder succeeds or its replies arrive (late.go).
 
 // cancelGrace is how long a cancelled request may still use the reserved connection. An interruption
 // makes the connection overdue.
@@ -33,6 +33,10 @@ func (p *Pool) keepOverdue(addr int, c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open.Err() == nil {
+		if handle := c.onLate; handle != nil {
+			c.onLate = nil
+			p.readLate(addr, c, handle)
+		}
 		p.overdue[addr], c = c, p.overdue[addr]
 	}
 	if c != nil {
@@ -62,6 +66,9 @@ func (p *Pool) take(from []*conn, addr int) *Client {
 	c := newClient(p.o, p.resolvers)
 	c.next, c.conn = addr, from[addr]
 	from[addr] = nil
+	if c.conn.stopReading != nil {
+		c.conn.stopReading()
+	}
 	return c
 }
 
@@ -127,10 +134,10 @@ func wantsNewConnection(err error) bool {
 	return Uncertain(err) || Unchanged(err) && !unreachable && !serverErrorHas(err, tooManyClients)
 }
 
-// onceReserved makes one attempt of tryReserved. After a failure, the pool continues at the next address.
-func (p *Pool) onceReserved(name string, timeout time.Duration, fresh bool, do func(context.Context, *Client) error) error {
+// onceReserved makes one attempt of tryReserved at an address. After a failure, the pool continues at the next address.
+func (p *Pool) onceReserved(addr int, timeout time.Duration, fresh bool, do func(context.Context, *Client) error) error {
 	var failed error
-	closed := p.tryAt(context.Background(), p.leaderOf(name), Policy{Attempt: timeout}, func(ctx context.Context, c *Client) error {
+	closed := p.tryAt(context.Background(), addr, Policy{Attempt: timeout}, func(ctx context.Context, c *Client) error {
 		failed = p.useReserved(ctx, c, fresh, do)
 		if (Unchanged(failed) || Uncertain(failed)) && c.conn != nil {
 			c.leave()
@@ -195,8 +202,8 @@ func (p *Pool) tryApart(ctx context.Context, name string, policy Policy, do func
 }
 
 // onceApart makes one attempt of tryApart. Each earlier failure moves it to the next address, on a new connection.
-func (p *Pool) onceApart(name string, timeout time.Duration, failures int, do func(context.Context, *Client) error) error {
-	c := p.get(p.leaderOf(name))
+func (p *Pool) onceApart(addr int, timeout time.Duration, failures int, do func(context.Context, *Client) error) error {
+	c := p.get(addr)
 	defer p.put(c)
 	if failures > 0 {
 		c.Close()

@@ -24,6 +24,7 @@ const (
 // not depend on the name service.
 type resolver struct {
 	host, port string
+	spread     bool                                                     // see Options.Spread
 	lookup     func(ctx context.Context, host string) ([]string, error) // nil if the address is its only target
 
 	mu      sync.Mutex
@@ -39,7 +40,7 @@ func newResolvers(o Options) []*resolver {
 	for i, addr := range o.Addrs {
 		host, port, _ := net.SplitHostPort(addr) // Dial reports a malformed address.
 		if _, err := netip.ParseAddr(host); o.Dial == nil && host != "" && err != nil {
-			resolvers[i] = &resolver{host: host, port: port, lookup: net.DefaultResolver.LookupHost}
+			resolvers[i] = &resolver{host: host, port: port, spread: o.Spread, lookup: net.DefaultResolver.LookupHost}
 		} else {
 			resolvers[i] = &resolver{targets: []string{addr}}
 		}
@@ -78,8 +79,14 @@ func (r *resolver) record(ips []string, err error) {
 	if len(ips) == 0 {
 		return
 	}
+	if r.spread {
+		preferred := ips[0]
+		ips = shuffled(ips)
+		first := slices.IndexFunc(ips, func(ip string) bool { return sameVersion(ip, preferred) })
+		ips[0], ips[first] = ips[first], ips[0]
+	}
 	// One of the two IP versions may not work from here, so the second target has the other.
-	isOther := func(ip string) bool { return strings.Contains(ip, ":") != strings.Contains(ips[0], ":") }
+	isOther := func(ip string) bool { return !sameVersion(ip, ips[0]) }
 	if i := slices.IndexFunc(ips, isOther); i > 1 {
 		ips = slices.Concat(ips[:1], ips[i:i+1], ips[1:i], ips[i+1:])
 	}
@@ -93,6 +100,10 @@ func (r *resolver) record(ips []string, err error) {
 			r.targets = append(r.targets, t)
 		}
 	}
+}
+
+func sameVersion(ip, other string) bool {
+	return strings.Contains(ip, ":") == strings.Contains(other, ":")
 }
 
 // resolve returns the targets for a new connection.

@@ -44,13 +44,21 @@ type routes struct {
 	refreshing bool
 }
 
+// hasLeader reports whether the node at an address leads a partition.
+func (r *routes) hasLeader(addr int) bool { return r.roleOf(addr).leads() }
+
+// complete reports whether the address of every leader is known.
+func (r *routes) complete() bool {
+	return !slices.ContainsFunc(r.leaders, func(l slotLeader) bool { return !slices.Contains(r.nodes, l.node) })
+}
+
 // slotLeader is the leader of the slots after the previous element's, up to and including last.
 type slotLeader struct {
 	last int64
 	node string
 }
 
-func (p *Pool) usesRoutes() bool { return len(p.o.Addrs) > 1 && !p.o.NoRouting }
+func (p *Pool) usesRoutes() bool { return len(p.o.Addrs) > 1 && !p.o.NoRouting && !p.o.Spread }
 
 // leaderAt returns the ID of a slot's leader, or "".
 func leaderAt(leaders []slotLeader, slot int64) string {
@@ -65,12 +73,18 @@ func leaderAt(leaders []slotLeader, slot int64) string {
 type role struct {
 	node    string
 	leaders []slotLeader
+	// busy is set if the pool has enough requests to keep its routes fresh.
+	busy bool
+}
+
+func (r *routes) roleOf(addr int) role {
+	return role{node: r.nodes[addr], leaders: r.leaders, busy: r.refreshing || time.Since(r.due) < routesInterval}
 }
 
 func (p *Pool) roleOf(addr int) role {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return role{p.routes.nodes[addr], p.routes.leaders}
+	return p.routes.roleOf(addr)
 }
 
 func (r role) leads() bool {
@@ -133,14 +147,21 @@ func (p *Pool) refreshRoutesIfDue() {
 		return
 	}
 	r.requests, r.refreshing = 0, true
-	go p.refreshRoutes(p.next)
+	var addrs []int
+	for addr, node := range r.nodes {
+		// The ID at an address rarely changes, so it is not worth a new connection.
+		if addr == p.next || node == "" || len(p.idle[addr]) > 0 || r.hasLeader(addr) || !r.complete() {
+			addrs = append(addrs, addr)
+		}
+	}
+	go p.refreshRoutes(addrs, p.next)
 }
 
-// refreshRoutes asks all addresses at once, so one that does not respond delays no other.
-func (p *Pool) refreshRoutes(current int) {
+// refreshRoutes asks the addresses at once, so one that does not respond delays no other.
+func (p *Pool) refreshRoutes(addrs []int, current int) {
 	var asking sync.WaitGroup
 	var err error
-	for addr := range p.o.Addrs {
+	for _, addr := range addrs {
 		asking.Go(func() {
 			if failed := p.readRoutes(p.open, addr, addr == current); addr == current {
 				err = failed

@@ -231,7 +231,7 @@ func TestStoppingLeaderIsNotLeftEarly(t *testing.T) {
 			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 		}})
 		began := time.Now()
-		if silent := p.isSilent(stopping, 1, p.roleOf(1)); !silent || time.Since(began) != callTimeout {
+		if silent := p.pingers[1].isSilent(stopping, p.roleOf(1), callTimeout); !silent || time.Since(began) != callTimeout {
 			t.Errorf("silent: %v after %v, want true after %v", silent, time.Since(began), callTimeout)
 		}
 	})

@@ -98,6 +98,8 @@ func (h *claim) abandon(c *Client, names []string) {
 
 // lookUp reads the tokens of the owner's holds into h.replaces. A lock that it does not hold gets 0.
 func (h *claim) lookUp(ctx context.Context, c *Client, names []string) error {
+	ctx, stopMonitor := h.pool.monitor(ctx, c.next, h.patience())
+	defer stopMonitor()
 	ctx, stop := h.pool.whileReceiving(ctx, c, patience{most: h.patience()})
 	defer stop()
 	for _, name := range names {

@@ -45,6 +45,9 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 		if !c.conn.plainWaits {
 			place = w.placeOptions(sent, last)
 		}
+		if !last && !c.conn.plainWaits { // Without KEEP, waiters whose slices end together could pass each other.
+			slice = nextSlice()
+		}
 		if w.began.IsZero() {
 			w.began = sent
 		}
@@ -69,12 +72,18 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 // for a transaction, so the next request gets the time for one.
 func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command []string) (Reply, error) {
 	pt := patience{most: w.slack, extra: slice}
+	monitor := w.pool.monitor
+	if slice >= waitSlice-gridStep { // The caller of a shorter wait expects a reply soon.
+		monitor = w.pool.monitorSlice
+	}
 	// A request with waitSlack is not repeated early. That would save little time, and the first one may still be granted.
 	if slice == 0 {
 		pt.most = max(callTimeout, w.slack)
 	} else if w.slack > waitSlack && !w.overdue {
 		pt.repeat = repeatLock
 	}
+	ctx, stop := monitor(ctx, c.next, w.slack)
+	defer stop()
 	sent := time.Now()
 	r, err := w.pool.doPatiently(ctx, c, pt, command...)
 	if broken(err) && time.Since(sent) >= min(slice+repeatLock, waitSlack) {
@@ -82,6 +91,7 @@ func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command
 		w.slack = writePatience
 	}
 	if err == nil {
+		w.pool.pingers[c.next].noteReply()
 		w.overdue = false
 		if !w.onLease {
 			w.slack = waitSlack

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -59,7 +60,9 @@ func TestWaiterLeavesASilentConnection(t *testing.T) {
 			time.AfterFunc(10*time.Second, n.forget)
 			hold := mustLock(t, p)
 			last := f.waitOptions()[len(f.waitOptions())-1]
-			if time.Since(f.began) > 18*time.Second || !strings.HasPrefix(last, "WAIT 3000 WAITED 170") || f.owner("x") != hold.Owner() {
+			var slice, waited int
+			fmt.Sscanf(last, "WAIT %d WAITED %d", &slice, &waited)
+			if time.Since(f.began) > 18*time.Second || waited/100 != 170 || waited+slice != 20000 || f.owner("x") != hold.Owner() {
 				t.Errorf("after %v and %q, the lock is held by %q", time.Since(f.began), last, f.owner("x"))
 			}
 		})

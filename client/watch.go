@@ -98,7 +98,7 @@ func (p *Pool) WatchWith(ctx context.Context, prefix string, since int64, option
 // nextPage returns the next changes of a cursor, which may be none, and advances it.
 func (p *Pool) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
 	if cursor.position == 0 {
-		if err := p.startWatch(ctx, cursor); err != nil {
+		if err := p.starter.startWatch(ctx, cursor); err != nil {
 			return nil, err
 		}
 	}

@@ -143,7 +143,7 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 		}
 	}
 	if len(m.requests) > 0 {
-		b.commands = append(b.commands, []string{"KWATCH", "READ", millis(waitSlice)})
+		b.commands = append(b.commands, []string{"KWATCH", "READ", millis(nextSlice())})
 	}
 	w.inFlight++
 	return b, w.inFlight
@@ -176,6 +176,7 @@ func (w *watchConn) receiveEvents(ctx context.Context, read []string) error {
 	if err := cmp.Or(err, firstError(replies)); err != nil {
 		return err
 	}
+	w.mux.pool.pingers[w.client.next].noteReply()
 	var events []watchEvent
 	for _, e := range replies[0].Parts {
 		if len(e.Parts) != 4 {
@@ -197,7 +198,7 @@ func (w *watchConn) read(ctx context.Context, commands [][]string) ([]Reply, err
 	}
 	p, c := w.mux.pool, w.client
 	pt := patience{least: repeatPatience, most: repeatPatience, extra: transferTime(slices.Concat(commands...)).Truncate(time.Second)}
-	ctx, stopMonitor := p.monitor(ctx, c.next, pt.most)
+	ctx, stopMonitor := p.monitorSlice(ctx, c.next, pt.most)
 	defer stopMonitor()
 	ctx, stop := p.whileReceiving(ctx, c, pt)
 	defer stop()

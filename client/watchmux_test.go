@@ -63,6 +63,9 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			if err != nil {
 				return
 			}
+			if len(args) == 3 && args[1] == "READ" && args[2] == millis(nextSlice()) {
+				args[2] = "slice"
+			}
 			if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
 			} else {
@@ -107,14 +110,14 @@ func (f *feedServers) first() (<-chan error, feedCall) {
 	x := f.watch(f.t.Context(), "x", 10)
 	f.want("a KWATCH OPEN").reply("+OK")
 	f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
-	return x, f.want("a KWATCH READ 3000")
+	return x, f.want("a KWATCH READ slice")
 }
 
 // interrupt expects a command while a READ is blocked, answers both, and returns the next READ.
 func (f *feedServers) interrupt(line, reply string) feedCall {
 	f.t.Helper()
 	f.want(line).reply("*0\r\n%s", reply)
-	return f.want("a KWATCH READ 3000")
+	return f.want("a KWATCH READ slice")
 }
 
 func TestWatchesShareAConnection(t *testing.T) {
@@ -124,12 +127,12 @@ func TestWatchesShareAConnection(t *testing.T) {
 		defer cancel()
 		y := f.watch(ctx, "y", 10)
 		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
-		f.want("a KWATCH READ 3000").event(2, 30, oneChange, noError) // x stalls meanwhile.
+		f.want("a KWATCH READ slice").event(2, 30, oneChange, noError) // x stalls meanwhile.
 		if err := <-y; err != nil {
 			f.t.Fatal(err)
 		}
 		f.want("a KWATCH ADD 3 y SINCE 30").reply(":30")
-		f.want("a KWATCH READ 3000")
+		f.want("a KWATCH READ slice")
 		<-x
 		f.interrupt("a KWATCH ADD 4 x SINCE 20", ":20")
 		cancel()
@@ -147,7 +150,7 @@ func TestWatchesLeaveASilentConnection(t *testing.T) {
 			time.Sleep(repeatPatience - time.Second)
 			read.reply("%s", part)
 		}
-		f.want("a KWATCH READ 3000")
+		f.want("a KWATCH READ slice")
 		time.Sleep(repeatPatience)
 		f.want("b KWATCH OPEN").reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 50")
@@ -185,7 +188,7 @@ func TestOnlyAStartedWatchOutlastsAnOutage(t *testing.T) {
 		f.want("b KWATCH OPEN").reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 10").reply(":10")
 		time.Sleep(settleTime)
-		f.want("b KWATCH READ 3000").conn.Close()
+		f.want("b KWATCH READ slice").conn.Close()
 		f.want("a KWATCH OPEN") // The backoff has started over.
 	})
 }
@@ -201,7 +204,7 @@ func TestWatchPollsIfItMust(t *testing.T) {
 		}
 		f.want("a KWATCH OPEN").reply("+OK")
 		f.want("a KWATCH ADD 2 x SINCE 20").reply("-ERR too many watches")
-		f.want("a KWATCH READ 3000")
+		f.want("a KWATCH READ slice")
 		f.want("a KCHANGES x SINCE 20 BLOCK 3000")
 		huge := strings.Repeat("x", sharedPrefixMax+1)
 		f.watch(f.t.Context(), huge, 10)
@@ -250,7 +253,7 @@ func TestOnlyWatchesThatBeginTogetherShareAStart(t *testing.T) {
 		}
 		f.watch(f.t.Context(), "early", 0)
 		time.Sleep(startShareTime)
-		if _, first := f.pool.joinStart(f.t.Context(), &feedCursor{}); !first {
+		if _, first := f.pool.starter.join(f.t.Context(), &feedCursor{}); !first {
 			f.t.Error("a later watch waits for the retries of an earlier one")
 		}
 	})

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -9,11 +10,19 @@ import (
 // startShareTime is for how long further watches may join a watchStart. An older one may be waiting for a failed server.
 const startShareTime = 100 * time.Millisecond
 
+// watchStarter finds the first position of the watches that have none.
+type watchStarter struct {
+	pool *Pool
+
+	mu   sync.Mutex
+	last *watchStart // nil before the first
+}
+
 // watchStart is a request for the present. The watches that begin together with the same deadline share it until it is sent.
 type watchStart struct {
 	began, deadline time.Time
 	cancel          context.CancelFunc
-	watches         int // those that wait for it; guarded by Pool.mu
+	watches         int // those that wait for it; guarded by watchStarter.mu
 	sent            atomic.Bool
 
 	done     chan struct{} // closed when the fields below are set
@@ -24,9 +33,9 @@ type watchStart struct {
 // startWatch moves a cursor to the present. It avoids the connection of the watches, where it could wait for a large
 // page or a silent server, and miss the writes of that time. If the server refuses the query of the first watch, the
 // others stay at position 0, and their first request for a page finds the present.
-func (p *Pool) startWatch(ctx context.Context, cursor *feedCursor) error {
-	start, first := p.joinStart(ctx, cursor)
-	defer p.leaveStart(start)
+func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error {
+	start, first := w.join(ctx, cursor)
+	defer w.leave(start)
 	select {
 	case <-start.done:
 	case <-ctx.Done():
@@ -44,12 +53,12 @@ func (p *Pool) startWatch(ctx context.Context, cursor *feedCursor) error {
 	return start.err
 }
 
-// joinStart returns the request for a new watch, and whether it has that watch's query. The caller must call leaveStart.
-func (p *Pool) joinStart(ctx context.Context, cursor *feedCursor) (start *watchStart, first bool) {
+// join returns the request for a new watch, and whether it has that watch's query. The caller must call leave.
+func (w *watchStarter) join(ctx context.Context, cursor *feedCursor) (start *watchStart, first bool) {
 	deadline, bounded := ctx.Deadline()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if s := p.lastStart; s != nil && s.joinable() && s.deadline.Equal(deadline) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s := w.last; s != nil && s.joinable() && s.deadline.Equal(deadline) {
 		s.watches++
 		return s, false
 	}
@@ -59,8 +68,8 @@ func (p *Pool) joinStart(ctx context.Context, cursor *feedCursor) (start *watchS
 	} else {
 		ctx, start.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	}
-	p.lastStart = start
-	go p.sendStart(ctx, start, cursor.command("KCHANGES")) // The user may lack the permission for TIMESTAMP.
+	w.last = start
+	go w.send(ctx, start, cursor.command("KCHANGES")) // The user may lack the permission for TIMESTAMP.
 	return start, true
 }
 
@@ -68,20 +77,20 @@ func (s *watchStart) joinable() bool {
 	return s.watches > 0 && !s.sent.Load() && time.Since(s.began) < startShareTime
 }
 
-func (p *Pool) leaveStart(start *watchStart) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (w *watchStarter) leave(start *watchStart) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	start.watches--
 	if start.watches == 0 {
 		start.cancel()
 	}
 }
 
-func (p *Pool) sendStart(ctx context.Context, start *watchStart, command []string) {
+func (w *watchStarter) send(ctx context.Context, start *watchStart, command []string) {
 	defer close(start.done)
-	start.err = p.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
+	start.err = w.pool.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
 		start.sent.Store(true)
-		r, err := p.doBounded(ctx, c, true, command...)
+		r, err := w.pool.doBounded(ctx, c, true, command...)
 		if err == nil {
 			err = r.checkPage("KCHANGES")
 		}

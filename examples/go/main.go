@@ -47,7 +47,8 @@ func main() {
 		os.Exit(64)
 	}
 	addrs := cmp.Or(os.Getenv("KAHUNA_ADDR"), "127.0.0.1:6379")
-	pool := client.NewPool(client.Options{Addrs: strings.Split(addrs, ",")})
+	// Without Spread, all processes with the same list of addresses would begin at its first node.
+	pool := client.NewPool(client.Options{Addrs: strings.Split(addrs, ","), Spread: true})
 	defer pool.Close()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -1,0 +1,114 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// uncheckedMax is the size of a batch that is cheaper to split after a failure than to precede with a PING each time.
+const uncheckedMax = 4
+
+// batchPlan says how one attempt at a batch is made.
+type batchPlan struct {
+	addr       int
+	timeout    time.Duration // doubled if unanswered or slow is set
+	failures   int
+	unanswered bool // the last attempt got no reply
+	fresh      bool // see wantsNewConnection
+	slow       bool // the server has replied late, so it needs no precheck and no new connection
+}
+
+// batchResult is the outcome of one attempt at a batch.
+type batchResult struct {
+	began time.Time
+	// dispatched is set if the renewals were sent, so that one of their partitions may be at fault.
+	dispatched bool
+	errs       []error // for each renewal
+}
+
+func (r *renewer) plan(batch []*schedule) batchPlan {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	plan := batchPlan{addr: r.pool.leaderOf(batch[0].name), timeout: callTimeout, failures: batch[0].failures}
+	for _, s := range batch {
+		plan.timeout = min(plan.timeout, s.timeout())
+		plan.unanswered = plan.unanswered || broken(s.err)
+		plan.fresh = plan.fresh || wantsNewConnection(s.err)
+	}
+	if r.slow && !batch[0].check {
+		return batchPlan{addr: r.slowAddr, timeout: plan.timeout, slow: true}
+	}
+	return plan
+}
+
+// attempt sends a batch to one server. If that fails, the pool moves on to the next server.
+func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
+	renewals := make([]renewal, len(batch))
+	for i, s := range batch {
+		renewals[i] = s.renewal
+	}
+	result := batchResult{began: r.pool.clock.now()}
+	exchange := func(ctx context.Context, c *Client) error {
+		if err := r.precheck(ctx, c, len(batch), plan); err != nil {
+			return err
+		}
+		if c.conn != nil {
+			c.conn.onLate = r.lateHandler(batch, result.began)
+		}
+		result.dispatched, result.errs = true, c.renewAll(ctx, renewals)
+		if c.conn != nil {
+			r.pool.pingers[c.next].noteReply()
+		}
+		return transientError(result.errs)
+	}
+	limit := plan.timeout
+	if plan.unanswered || plan.slow {
+		limit = min(2*plan.timeout, callTimeout)
+	}
+	var err error
+	if batch[0].check {
+		err = r.pool.onceApart(plan.addr, limit, plan.failures, exchange)
+	} else {
+		err = r.pool.onceReserved(plan.addr, limit, plan.fresh, exchange)
+	}
+	if !result.dispatched {
+		result.errs = slices.Repeat([]error{err}, len(batch))
+	}
+	return result
+}
+
+// transientError returns the first error that another attempt may avoid, or nil.
+func transientError(errs []error) error {
+	for _, err := range errs {
+		if Unchanged(err) || Uncertain(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// precheck connects and checks the server before it gets a batch of renewals. That tells a failed server from a failed
+// partition, which saves splitting the batch.
+func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan batchPlan) error {
+	if plan.slow {
+		return c.connect(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, plan.timeout)
+	defer cancel()
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	c.conn.onLate = r.lateHandler(nil, time.Time{})
+	var err error
+	switch {
+	case plan.unanswered:
+		_, err = c.Do(ctx, "TIMESTAMP")
+	case renewals > uncheckedMax && !c.conn.trusted():
+		err = c.ping(ctx)
+	}
+	if Unchanged(err) || Uncertain(err) {
+		return err
+	}
+	return nil // The user may lack the permission for these commands.
+}
