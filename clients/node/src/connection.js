@@ -56,7 +56,7 @@ export const errorReply = (text) => Object.assign(new Error(text), { name: "Repl
 export function settingsFor(address, options) {
   const known = { ...new Redis({ lazyConnect: true }).options, ...FIXED_OPTIONS };
   const unknown = Object.keys(options).find((name) => !(name in known) && !OPTIONS_WITHOUT_DEFAULT.includes(name));
-  if (unknown !== undefined) throw new TypeError(`the option ${unknown} is unknown; use timeoutMs, label or an option of ioredis`);
+  if (unknown !== undefined) throw new TypeError(`the option ${unknown} is unknown; use timeoutMs, label, spread or an option of ioredis`);
   const { password } = options;
   let settings;
   if (typeof address === "string" && /^rediss?:\/\/|^[^,/]+:\d+$/.test(address)) {
@@ -126,6 +126,11 @@ export class Connection {
   peer;
   /** Whether the server has accepted KWATCH OPEN. */
   hasWatchSet = false;
+  /**
+   * After an OverdueError, it resolves to all replies of that call.
+   * @type {Promise<any[]> | undefined}
+   */
+  owed;
   #redis;
   #getPassword;
   /** @type {string | undefined} the library's name, until it is sent */
@@ -212,8 +217,10 @@ export class Connection {
       if (this.#failure) throw this.#failure;
       await new Promise((resolve, reject) => {
         this.#reject = reject;
-        this.#exchange(commands, replies).then(resolve, reject);
+        this.owed = this.#exchange(commands, replies);
+        this.owed.then(() => resolve(undefined), reject);
       });
+      this.owed = undefined; // an idle connection must not keep a large reply alive
     } finally {
       stopTimer();
       unwatch();
@@ -223,13 +230,14 @@ export class Connection {
   /**
    * @param {Arg[][]} commands
    * @param {any[]} replies
-   * @returns {Promise<void>}
+   * @returns {Promise<any[]>}
    */
   async #exchange(commands, replies) {
     if (this.#redis.status === "wait") await this.#connect();
     const calls = this.send(commands);
     for (const call of calls) call.catch(() => {}); // the loop below ends at the first failure
     for (const call of calls) replies.push(await call);
+    return replies;
   }
 
   /**

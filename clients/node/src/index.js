@@ -41,10 +41,11 @@ export class Client extends Keys {
 
   /**
    * @param {Address | Address[]} [addresses]
-   * @param {import("./connection.js").Settings & {timeoutMs?: number, label?: string}} [options] Those of
+   * @param {import("./connection.js").Settings & {timeoutMs?: number, label?: string, spread?: boolean}} [options] Those of
    * ioredis, such as username, password, db and tls. password can be a function, which each new connection
    * calls. A request is retried for timeoutMs, by default 10 s. label names this client in the owners of its
-   * locks, unless a lock or election has its own.
+   * locks, unless a lock or election has its own. With spread, the client tries the addresses and a host name's
+   * IP addresses in a random order.
    */
   constructor(addresses = "127.0.0.1:6379", { timeoutMs, label, ...options } = {}) {
     const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created), (created) => new WatchMux(created));

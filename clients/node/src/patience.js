@@ -5,8 +5,9 @@
 
 import { CALL_TIMEOUT_MS } from "./pool.js";
 
-/** It is longer than a slice, so that an idle waiter sends no check. */
 export const CHECK_INTERVAL_MS = 4000;
+/** The latest first check of a slice. If the check times out, the waiter still leaves a frozen server within 8 s. */
+export const CHECK_SLICE_MS = 5750;
 /** The time after the last check for a reply that is already on its way. */
 export const CHECK_LEAD_MS = 250;
 /** When the first attempt of a request is repeated on a fast cluster. */
@@ -29,6 +30,7 @@ const FAST_CLUSTER_MS = 3000;
  * @property {number} extraMs is added to every bound, for a slice or a transfer
  * @property {number} [leastMs]
  * @property {number} [repeatMs] replaces leastMs on a fast cluster, if another attempt follows
+ * @property {boolean} [standby] whether the request is a slice that another one follows
  */
 
 /**

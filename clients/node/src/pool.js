@@ -1,10 +1,10 @@
 // The connections of a client, and the state that its requests share.
 
 import { now } from "./clock.js";
-import { Connection, nameIn, settingsFor } from "./connection.js";
+import { Connection, isReply, nameIn, settingsFor } from "./connection.js";
 import { ClosedError } from "./errors.js";
 import { Lifetime, onAbort, onTimeout } from "./lifetime.js";
-import { Resolver } from "./resolver.js";
+import { Resolver, shuffle } from "./resolver.js";
 
 /** The time for one reply. A server replies within 5 s even without a quorum. */
 export const CALL_TIMEOUT_MS = 6000;
@@ -42,7 +42,7 @@ function trim(connections, kept) {
  * Waiters, in this process or in others, can use up the connections that a server accepts. So the
  * connection on which a lock or lease was granted is reserved for renewals and releases. If one of them
  * times out, the server may refuse a new connection. The old one therefore stays open as the overdue
- * one, until a request of a holder succeeds.
+ * one, until a request of a holder succeeds or the replies arrive.
  */
 export class Server {
   #settings;
@@ -66,12 +66,15 @@ export class Server {
   /** When the last reply arrived. */
   replied = -Infinity;
 
-  /** @param {import("./connection.js").Settings} settings */
-  constructor(settings) {
+  /**
+   * @param {import("./connection.js").Settings} settings
+   * @param {boolean} [spread]
+   */
+  constructor(settings, spread) {
     this.#settings = settings;
     this.address = `${settings.host}:${settings.port}`;
     const name = nameIn(settings);
-    this.resolver = name === undefined ? undefined : new Resolver(name, Number(settings.family ?? 0));
+    this.resolver = name === undefined ? undefined : new Resolver(name, Number(settings.family ?? 0), spread);
   }
 
   /**
@@ -79,8 +82,12 @@ export class Server {
    * @returns {boolean} whether a call finds an open connection
    */
   hasSpare(holder) {
-    const open = (/** @type {Connection} */ connection) => !connection.closed;
-    return (holder && this.#reserved.some(open)) || this.#idle.some(open);
+    return (holder && this.hasReserved) || this.#idle.some((connection) => !connection.closed);
+  }
+
+  /** @returns {boolean} */
+  get hasReserved() {
+    return this.#reserved.some((connection) => !connection.closed);
   }
 
   /**
@@ -210,6 +217,21 @@ export class Server {
   }
 
   /**
+   * Waits for the replies that the overdue connection owes. If none is an error, it reserves the connection.
+   * @param {Promise<any[]>} owed
+   * @returns {Promise<any[] | undefined>} the replies, if it has done so
+   */
+  async restoreOverdue(owed) {
+    const replies = await owed.catch(() => undefined);
+    const connection = this.#overdue;
+    if (connection?.owed !== owed || !replies || replies.some(isReply)) return undefined;
+    this.#overdue = undefined;
+    this.answered(connection);
+    this.put(connection, RESERVED_MAX);
+    return replies;
+  }
+
+  /**
    * Makes the overdue connection a reserved one, unless a holder finds another.
    * @returns {boolean} whether a holder now finds an open connection
    */
@@ -250,6 +272,8 @@ export class Pool {
   lifetime = new Lifetime();
   /** The index of the server that new requests try first. */
   current = 0;
+  /** When the renewer last had a late reply. */
+  renewedSlowly = -Infinity;
   /**
    * When a server last refused the new options of a command.
    * @type {Map<import("./connection.js").Arg, number>}
@@ -263,27 +287,33 @@ export class Pool {
   /**
    * @param {(string | import("ioredis").Redis)[]} addresses
    * @param {number | undefined} timeoutMs
-   * @param {import("./connection.js").Settings} options
+   * @param {import("./connection.js").Settings & {spread?: boolean}} options
    * @param {(pool: Pool) => import("./renewer.js").Renewer} newRenewer
    * @param {(pool: Pool) => import("./watchmux.js").WatchMux} newWatchMux
    */
-  constructor(addresses, timeoutMs, options, newRenewer, newWatchMux) {
+  constructor(addresses, timeoutMs, { spread, ...options }, newRenewer, newWatchMux) {
     if (addresses.length === 0) throw new RangeError("the list of addresses is empty; give at least one HOST:PORT");
     if (timeoutMs !== undefined && !(timeoutMs > 0)) throw new RangeError(`timeoutMs is ${timeoutMs}; give a positive number`);
     this.timeoutMs = timeoutMs ?? TIMEOUT_DEFAULT_MS;
     /** Whether the program has chosen timeoutMs. */
     this.hasTimeout = timeoutMs !== undefined;
-    this.servers = addresses.map((address) => new Server(settingsFor(address, options)));
+    this.servers = addresses.map((address) => new Server(settingsFor(address, options), spread));
+    if (spread) shuffle(this.servers);
     this.renewer = newRenewer(this);
     /** A second renewer, so that checks share no batch and no sender with renewals. */
     this.checker = newRenewer(this);
     this.watches = newWatchMux(this);
   }
 
+  /** @returns {number} the time for which the renewer's last late reply still shows that the cluster is slow and not silent */
+  get graceMs() {
+    return Math.max(0, this.renewedSlowly + CALL_TIMEOUT_MS - now());
+  }
+
   /** @returns {number} */
   get probeTimeoutMs() {
     const hasOther = this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
-    return hasOther ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+    return hasOther && this.graceMs === 0 ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
   }
 
   /**

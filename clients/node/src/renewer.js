@@ -2,6 +2,7 @@
 
 import { now, setAlarm } from "./clock.js";
 import { KahunaError, LostError, ServerError } from "./errors.js";
+import { onGrid } from "./grid.js";
 import { onAbort } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS } from "./pool.js";
 import { isTransient, Request, TOO_MANY_CLIENTS, wantsNewConnection } from "./request.js";
@@ -54,7 +55,7 @@ const byPosition = (a, b) => a.slot - b.slot || Buffer.compare(a.name, b.name);
  * The times of one hold or lease.
  *
  * The TTL counts from before the request was sent, so it ends here no later
- * than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+ * than on the server. A renewal is due within a third of it. Without one, the loss is reported a
  * tenth of the TTL, at most one second, before its end.
  */
 export class Schedule {
@@ -66,6 +67,8 @@ export class Schedule {
   failures = 0;
   /** Whether an attempt since the last success may still take effect. */
   unanswered = false;
+  /** Whether the only attempt since the last success has found no working connection. */
+  unsent = false;
   /** Whether the next attempt opens a connection. */
   fresh = false;
   batchMax = BATCH_MAX;
@@ -115,9 +118,22 @@ export class Schedule {
     this.lifetime.deadline = lease ? Infinity : sent + ttlMs - Math.min(ttlMs / 10, 1000);
     this.failures = 0;
     this.unanswered = false;
+    this.unsent = false;
     this.fresh = false;
     this.batchMax = BATCH_MAX;
-    this.due = sent + this.intervalMs;
+    this.due = sent + onGrid(this.intervalMs, now() - sent);
+  }
+
+  /**
+   * Records a late reply. A repetition that is in flight plans the next renewal when it ends.
+   * @param {number} sent
+   * @returns {void}
+   */
+  succeedLate(sent) {
+    if (sent <= this.renewed || this.lifetime.signal.aborted) return;
+    const inBatch = this.due === Infinity;
+    this.succeed(sent);
+    if (inBatch) this.due = Infinity;
   }
 
   /**
@@ -130,6 +146,7 @@ export class Schedule {
     this.lifetime.overdue = `${this.subject.what} could not be renewed in time: ${error.message}`;
     this.failures++;
     this.unanswered ||= request.unanswered;
+    this.unsent = this.failures === 1 && !request.dispatched;
     this.fresh = wantsNewConnection(error);
     if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
     else if (error.message.includes(TOO_MANY_CLIENTS)) this.batchMax = BATCH_MAX; // there are no connections for the parts
@@ -186,6 +203,10 @@ export class Check extends Schedule {
  * renewals of a failed batch are therefore repeated in parts of neighbouring names, each on its own
  * connection. Two such splits isolate a name. The TTL has time for four attempts, or for three if the
  * second is patient (see Request).
+ *
+ * If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
+ * reading the overdue connection, where a late reply renews like any other. It then stays on that
+ * connection with twice the timeout, until an attempt is fast again or fails.
  */
 export class Renewer {
   #pool;
@@ -197,6 +218,11 @@ export class Renewer {
    */
   #parts = [];
   #senders = 0;
+  /**
+   * The index of the server that has replied late.
+   * @type {number | undefined}
+   */
+  #slow;
   /** When the alarm rings. */
   #planned = Infinity;
   #cancelAlarm = () => {};
@@ -220,6 +246,7 @@ export class Renewer {
       this.#schedules.delete(schedule);
       if (this.#schedules.size > 0) return;
       this.#cancelAlarm(); // it would keep the process alive
+      this.#slow = undefined;
       this.#planned = Infinity;
     });
   }
@@ -274,15 +301,80 @@ export class Renewer {
   }
 
   /**
+   * @param {Schedule[]} batch
+   * @returns {Request}
+   */
+  #request(batch) {
+    const slow = this.#slow !== undefined;
+    const request = batch[0].request(this.#pool, !slow && batch.some((schedule) => schedule.unanswered));
+    request.fresh = !slow && batch.some((schedule) => schedule.fresh);
+    request.slow = slow;
+    request.index = this.#slow ?? request.index;
+    if (slow || batch[0] instanceof Check) return request;
+    // Another request may have moved the pool away from the reserved connection. A slow cluster accepts no new one in time.
+    const reserved = this.#pool.servers.findIndex((server) => server.hasReserved);
+    if (reserved >= 0 && batch.every((schedule) => schedule.unsent)) {
+      request.index = reserved;
+      request.fresh = false;
+    }
+    return request;
+  }
+
+  /**
+   * Records after an attempt whether its server is still slow.
+   * @param {Request} request
+   * @param {boolean} failed
+   * @param {number} timeoutMs the normal time for the attempt
+   * @returns {void}
+   */
+  #recordSpeed(request, failed, timeoutMs) {
+    if (this.#slow === undefined) return;
+    const fast = !failed && now() - request.sent < timeoutMs / 2;
+    if (fast || (failed && request.slow)) {
+      this.#slow = undefined;
+      this.#pool.renewedSlowly = -Infinity;
+      if (fast) this.#pool.current = request.index; // the repetitions have moved the pool away from the reserved connection
+    } else if (request.slow) {
+      this.#pool.renewedSlowly = now();
+    }
+  }
+
+  /**
+   * Applies the late replies to the last attempt of a request, if it has left an overdue connection.
+   * @param {Request} request
+   * @param {Schedule[]} batch
+   * @returns {Promise<void>}
+   */
+  async #readLate({ index, owed, dispatched, sent }, batch) {
+    const replies = owed && (await this.#pool.servers[index].restoreOverdue(owed));
+    if (!replies || this.#schedules.size === 0) return;
+    this.#slow = index;
+    this.#pool.renewedSlowly = now();
+    if (!dispatched) return; // the reply is that to the check of the connection
+    batch.forEach((schedule, i) => {
+      const dialogue = schedule.dialogue();
+      dialogue.next();
+      try {
+        if (dialogue.next(replies[i]).done) schedule.succeedLate(sent);
+      } catch (error) {
+        if (error instanceof LostError) schedule.lifetime.end(error);
+      }
+      this.#plan(schedule);
+    });
+  }
+
+  /**
    * Makes one attempt at each renewal. The dialogues advance together, by one command at a time.
    * @param {Schedule[]} batch
    * @returns {Promise<void>}
    */
   async #send(batch) {
     const { signal } = this.#pool.lifetime;
-    const request = batch[0].request(this.#pool, batch.some((schedule) => schedule.unanswered));
-    request.fresh = batch.some((schedule) => schedule.fresh);
+    const request = this.#request(batch);
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
+    const checks = batch[0] instanceof Check;
+    const slow = checks ? this.#pool.graceMs > 0 : request.slow;
+    const limitMs = slow ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
       const dialogue = schedule.dialogue();
@@ -290,8 +382,11 @@ export class Renewer {
     });
     while (steps.length > 0 && !signal.aborted) {
       const commands = steps.map(({ command }) => [...command.args, ...request.supported(command.args[0], command.newOptions)]);
-      const replies = await request.attempt(commands, "idempotent", timeoutMs, signal, { urgent: true });
-      if (replies.some(isTransient)) request.failOver();
+      const replies = await request.attempt(commands, "idempotent", limitMs, signal, { urgent: true });
+      const failed = replies.some(isTransient);
+      this.#recordSpeed(request, failed, timeoutMs);
+      if (!checks) void this.#readLate(request, steps.map(({ schedule }) => schedule));
+      if (failed) request.failOver();
       steps = steps.flatMap((step, i) => {
         const { schedule, dialogue, command } = step;
         try {

@@ -3,8 +3,9 @@
 import { now } from "./clock.js";
 import { isReply, OverdueError } from "./connection.js";
 import { CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
+import { onGrid } from "./grid.js";
 import { Lifetime, onTimeout, sleep } from "./lifetime.js";
-import { CHECK_INTERVAL_MS, CHECK_LEAD_MS, limitMs, REPEAT_LOCK_MS, SLOW_UPLOAD } from "./patience.js";
+import { CHECK_INTERVAL_MS, CHECK_LEAD_MS, CHECK_SLICE_MS, limitMs, REPEAT_LOCK_MS, SLOW_UPLOAD } from "./patience.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS, RESERVED_MAX, TRANSACTION_TIMEOUT_MS } from "./pool.js";
 
 /** @typedef {import("./connection.js").Arg} Arg */
@@ -27,6 +28,8 @@ export const WATCH_SLACK_MAX_MS = 24_000;
 const MS_PER_BYTE = 8000 / 2 ** 20;
 /** How long after its last reply a connection is used without a PING first. */
 const IDLE_TRUSTED_MS = 500;
+/** A batch of this size is cheaper to split after a failure than to precede with a PING each time. */
+const UNCHECKED_MAX = 4;
 /** How long an option is left out after a server has refused it. */
 const UNSUPPORTED_RECHECK_MS = 60_000;
 export const PAUSE_FIRST_MS = 20;
@@ -185,13 +188,21 @@ export class Request {
   overdue = false;
   /** Whether the next attempt prefers a new connection. */
   fresh = false;
+  /** Whether the server has replied late, so that its connections need no PING. */
+  slow = false;
+  /** The index of the server for the next attempt. */
+  index;
+  /**
+   * Connection.owed, if the last attempt has left an overdue connection.
+   * @type {Promise<any[]> | undefined}
+   */
+  owed;
   #pool;
   #scope;
   #signal;
   #holder;
   #patient;
   #movesPool;
-  #index;
   #began = now();
   /** Whether any server has replied since then, to any request. */
   #reached = false;
@@ -220,7 +231,7 @@ export class Request {
     this.#holder = holder;
     this.#patient = patient;
     this.#movesPool = skip === undefined;
-    this.#index = (pool.current + (skip ?? 0)) % pool.servers.length;
+    this.index = (pool.current + (skip ?? 0)) % pool.servers.length;
   }
 
   /**
@@ -275,9 +286,12 @@ export class Request {
     let probeMs = 0; // replaces attemptMs once a release has left its connection early
     for (let pause = PAUSE_FIRST_MS; !signal.aborted; pause = Math.min(2 * pause, PAUSE_MAX_MS, attemptMs / 2)) {
       const began = now();
-      const blockMs = wait ? Math.ceil(Math.min(wait[1] - began, SLICE_MS)) : 0;
+      let blockMs = wait ? Math.ceil(Math.min(wait[1] - began, SLICE_MS)) : 0;
       const blocks = wait !== undefined && blockMs > 0;
       const options = this.supported(args[0], [...newOptions, ...(blocks ? this.#placeOptions(wait, began) : [])]);
+      // Without KEEP, waiters whose slices end together could pass each other.
+      const standby = options.includes("KEEP");
+      if (standby) blockMs = onGrid(SLICE_MS);
       const newest = this.supported(newestOption[0], newestOption);
       const command = [...args, ...newest, ...(blocks ? [wait[0], blockMs] : []), ...options];
       let timeoutMs = blocks ? blockMs + slackMs : probeMs || attemptMs;
@@ -285,7 +299,7 @@ export class Request {
       if (effect !== "write") timeoutMs = Math.min(timeoutMs, Math.max(deadline - began, attemptMs / 2));
       if (wait && !blocks) repeatMs = undefined; // the deadline may leave no time for another attempt
       const leastMs = effect === "read" ? replyMs : CALL_TIMEOUT_MS + uploadMs; // a large reply may be on its way
-      const patience = replyMs ? { mostMs: replyMs, leastMs, repeatMs, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
+      const patience = replyMs ? { mostMs: replyMs, leastMs, repeatMs, standby, extraMs: Math.max(blockMs, 0) + sizeMs } : undefined;
       const [reply] = await this.attempt([command], effect, timeoutMs, signal, { patience });
       if (!(reply instanceof KahunaError)) return reply;
       if (newest.length + options.length > 0 && this.refusesOptions(newest[0] ?? args[0], reply)) continue;
@@ -362,9 +376,9 @@ export class Request {
    * @returns {void}
    */
   failOver(distance = 1) {
-    const following = (this.#index + distance) % this.#pool.servers.length;
-    if (this.#movesPool && this.#pool.current === this.#index) this.#pool.current = following;
-    this.#index = following;
+    const following = (this.index + distance) % this.#pool.servers.length;
+    if (this.#movesPool && this.#pool.current === this.index) this.#pool.current = following;
+    this.index = following;
   }
 
   /**
@@ -373,18 +387,19 @@ export class Request {
    * @param {Effect} effect
    * @param {number} timeoutMs
    * @param {AbortSignal} signal
-   * @param {{urgent?: boolean, patience?: Patience, borrower?: Borrower}} [options] For urgent, see Server.take. With patience, timeoutMs
-   * bounds only the check of the connection. A borrower is called in place of sending the commands.
+   * @param {{urgent?: boolean, patience?: Patience, borrower?: Borrower}} [options] The batches of a renewer are urgent (see Server.take).
+   * With patience, timeoutMs bounds only the check of the connection. A borrower is called in place of sending the commands.
    * @returns {Promise<any[]>} a reply or a KahunaError for each command
    */
   async attempt(commands, effect, timeoutMs, signal, { urgent = false, patience, borrower } = {}) {
     const { servers } = this.#pool;
-    const server = servers[this.#index];
+    const server = servers[this.index];
     let overdue = false;
     /** @type {any[]} */ const replies = [];
     /** @type {Error | undefined} */ let failure;
     /** @type {import("./connection.js").Connection | undefined} */ let connection;
     this.dispatched = false;
+    this.owed = undefined;
     this.#leftEarly = false;
     try {
       this.#pool.resolveOnce();
@@ -392,8 +407,10 @@ export class Request {
       const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
       connection = await server.take(this.#holder, probeMs, signal, urgent, this.fresh);
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
-      // would be unknown. A single renewal has nothing to gain from that.
-      const trustedMs = this.#holder && commands.length === 1 && patience === undefined ? Infinity : IDLE_TRUSTED_MS;
+      // would be unknown. A few renewals or checks have nothing to gain from that.
+      const renews = urgent || (this.#holder && patience === undefined);
+      const unchecked = this.slow || (renews && commands.length <= UNCHECKED_MAX);
+      const trustedMs = unchecked ? Infinity : IDLE_TRUSTED_MS;
       if (this.#patient) {
         await awaitMajority(connection, timeoutMs, signal);
         server.answered(connection);
@@ -416,6 +433,7 @@ export class Request {
       this.#reached ||= isReply(error) || server.replied > this.#began;
       const accepted = this.#holder && connection !== undefined && connection.replied > -Infinity;
       overdue = accepted && error instanceof OverdueError;
+      this.owed = overdue ? connection?.owed : undefined;
       if (overdue) server.replaceOverdue(connection);
       else connection?.close();
       if (connection && !isReply(error) && !signal.aborted) server.distrust(accepted);
@@ -438,7 +456,7 @@ export class Request {
     this.unanswered ||= results.some((result) => result instanceof UncertainError);
     if (this.#holder && !results.some(isTransient)) servers.forEach((each) => each.replaceOverdue());
     if (!this.#holder || this.dispatched || !failure?.message.includes(TOO_MANY_CLIENTS)) return results;
-    const distance = servers.findIndex((_, i) => servers[(this.#index + i) % servers.length].recallOverdue());
+    const distance = servers.findIndex((_, i) => servers[(this.index + i) % servers.length].recallOverdue());
     if (distance < 0) return results;
     this.failOver(distance);
     return this.attempt(commands, effect, timeoutMs, signal, { urgent, patience });
@@ -463,7 +481,7 @@ export class Request {
    * @returns {Promise<any>}
    */
   async sendPinned(args, patience) {
-    const server = this.#pool.servers[this.#index];
+    const server = this.#pool.servers[this.index];
     const connection = this.#pinned;
     const { signal } = this.#scope;
     args.forEach(checkArg);
@@ -497,7 +515,7 @@ export class Request {
   unpin(reuse) {
     if (!this.#pinned) return;
     if (!reuse) this.#pinned.close();
-    this.#pool.servers[this.#index].put(this.#pinned, 0);
+    this.#pool.servers[this.index].put(this.#pinned, 0);
     this.#pinned = undefined;
   }
 
@@ -515,6 +533,7 @@ export class Request {
     /** @type {Lifetime | undefined} */ let checks;
     const monitor = async () => {
       checks = new Lifetime(undefined, signal);
+      if (patience.standby && this.#pool.graceMs > 0) await sleep(this.#pool.graceMs, checks.signal);
       let silentSince;
       do {
         silentSince = Math.max(sent, connection.received);
@@ -525,7 +544,8 @@ export class Request {
       connection.expire(now() - sent);
     };
     const leastMs = limitMs(patience, { usualMs: 0, longestMs: 0 });
-    const stopTimer = onTimeout(Math.min(leastMs - CHECK_LEAD_MS, transferMs(commands.flat()) + CHECK_INTERVAL_MS), monitor);
+    const firstCheckMs = patience.standby ? CHECK_SLICE_MS : CHECK_INTERVAL_MS;
+    const stopTimer = onTimeout(Math.min(leastMs - CHECK_LEAD_MS, transferMs(commands.flat()) + firstCheckMs), monitor);
     try {
       await connection.call(commands, limitMs(patience), signal, replies);
     } finally {
@@ -567,7 +587,7 @@ export class Request {
    */
   async #checkServer(signal) {
     const check = new Request(this.#pool);
-    check.#index = this.#index;
+    check.index = this.index;
     check.fresh = true; // an idle connection may have been dropped
     const [reply] = await check.attempt([["HELLO", 2, "REPLYTIME"]], "read", PROBE_TIMEOUT_MS, signal);
     const { "usual-reply-ms": usual, "longest-reply-ms": longest } = fields(Array.isArray(reply) ? reply : []);

@@ -1,5 +1,6 @@
 // The IP addresses of a host name.
 
+import { randomInt } from "node:crypto";
 import dns from "node:dns";
 import { now } from "./clock.js";
 import { onAbort, onTimeout } from "./lifetime.js";
@@ -8,6 +9,15 @@ import { onAbort, onTimeout } from "./lifetime.js";
 const LOOKUP_INTERVAL_MS = 1000;
 /** How long a lookup may delay a connection if earlier addresses are known. */
 const LOOKUP_PATIENCE_MS = 50;
+
+/**
+ * Puts items in a random order. It avoids Math.random, for which the processes of a fleet may all have the same seed.
+ * @param {unknown[]} items
+ * @returns {void}
+ */
+export function shuffle(items) {
+  for (let left = items.length; left > 0; left--) items.push(...items.splice(randomInt(left), 1));
+}
 
 /**
  * Keeps the addresses of a name in the order in which connections try them.
@@ -20,6 +30,7 @@ export class Resolver {
   addresses = [];
   #host;
   #family;
+  #spread;
   /** When the last lookup began. */
   #began = -Infinity;
   /**
@@ -36,10 +47,12 @@ export class Resolver {
   /**
    * @param {string} host
    * @param {number} family 4, 6, or 0 for both
+   * @param {boolean} [spread]
    */
-  constructor(host, family) {
+  constructor(host, family, spread) {
     this.#host = host;
     this.#family = family;
+    this.#spread = spread;
   }
 
   /**
@@ -58,6 +71,11 @@ export class Resolver {
       this.#waiters = undefined;
       if (!error) {
         const found = results.map(({ address }) => address);
+        if (this.#spread) {
+          const prefersIPv6 = found[0]?.includes(":");
+          shuffle(found);
+          found.sort((a, b) => Number(a.includes(":") !== prefersIPv6) - Number(b.includes(":") !== prefersIPv6));
+        }
         this.addresses = [...new Set([...this.addresses.filter((address) => found.includes(address)), ...found])];
       }
       waiters.forEach((wake) => wake());

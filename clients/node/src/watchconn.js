@@ -3,6 +3,7 @@
 import { detached } from "./caller.js";
 import { now } from "./clock.js";
 import { errorReply, isReply, OverdueError } from "./connection.js";
+import { onGrid } from "./grid.js";
 import { onAbort, onTimeout } from "./lifetime.js";
 import { classify, isTransient, SLICE_MS, WATCH_SLACK_MAX_MS, WATCH_SLACK_MS } from "./request.js";
 
@@ -113,7 +114,7 @@ export class WatchConnection {
       const cursor = this.#mux.requests.get(tag)?.cursor;
       return cursor ? ["KWATCH", "ADD", tag, ...cursor.query, ...cursor.filters] : ["KWATCH", "CANCEL", tag];
     });
-    commands.push(["KWATCH", "READ", SLICE_MS]);
+    commands.push(["KWATCH", "READ", onGrid(SLICE_MS)]);
     this.#connection.send(commands).forEach((pending, i) => {
       pending.then((reply) => this.#receive(tags[i], reply)).catch((error) => this.#end?.(error));
     });
@@ -122,13 +123,13 @@ export class WatchConnection {
   }
 
   /**
-   * Fails the connection when no byte has arrived for a slice and its slack.
+   * Fails the connection when no byte has arrived for a slice and its slack. A slow cluster gets more time once.
    * @returns {void}
    */
   #limitSilence() {
     const limitMs = SLICE_MS + this.#mux.slackMs;
-    const expire = () => {
-      const leftMs = this.#connection.received + limitMs - now();
+    const expire = (graceMs = 0) => {
+      const leftMs = Math.max(this.#connection.received + limitMs - now(), graceMs);
       if (leftMs > 0) {
         this.#stopTimer = onTimeout(leftMs, expire);
         return;
@@ -136,7 +137,7 @@ export class WatchConnection {
       this.#mux.slackMs = Math.min(2 * this.#mux.slackMs, WATCH_SLACK_MAX_MS);
       this.#end?.(new OverdueError(`no reply within ${limitMs} ms`));
     };
-    this.#stopTimer = onTimeout(limitMs, expire);
+    this.#stopTimer = onTimeout(limitMs, () => expire(this.#mux.pool.graceMs));
   }
 
   /**

@@ -10,6 +10,7 @@ import { Connection, OverdueError, settingsFor } from "../src/connection.js";
 import { Client, ClosedError, UncertainError } from "../src/index.js";
 import { slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
+import "./fleet-rules.js";
 import "./watch-rules.js";
 
 const PUBLISHED = ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n];
@@ -728,6 +729,7 @@ simulated("a silent connection costs seconds on a fast cluster", async (client, 
     ["transaction", "KSET", 20_000, 21_000],
   ]) {
     server.on(command, SILENCE, 1);
+    await sleep(1000 - (Date.now() % 1000)); // a slice that begins on the grid has its full length
     const began = performance.now();
     const call = perform(kind, client, timeoutMs);
     await (kind === "write" ? assert.rejects(call, UncertainError) : call);

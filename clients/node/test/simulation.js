@@ -110,6 +110,9 @@ class Server {
     const queuedMs = Math.max((this.#answered.get(connection) ?? 0) - this.#clock.now, 0);
     const delayMs = answers.includes(SILENCE) ? Infinity : queuedMs + blockedMs + (this.delaysMs[first.slice(0, 2).join(" ")] ?? this.delayMs);
     this.#answered.set(connection, this.#clock.now + delayMs);
+    connection.owed = new Promise((resolve) => {
+      if (delayMs > timeoutMs && delayMs < Infinity) setTimeout(() => resolve(answers), delayMs);
+    });
     return new Promise((resolve, reject) => {
       const end = () => {
         clearTimeout(timer);
@@ -209,7 +212,7 @@ export function simulated(name, run, addresses = ["first:1", "second:1"]) {
     });
     const client = new Client(addresses);
     try {
-      await clock.run(run(client, server).finally(() => client.close()));
+      await clock.run(run(client, server, t).finally(() => client.close()));
     } finally {
       delete performance.now;
       Date.now = original.dateNow;

@@ -2,7 +2,7 @@
 
 import { Client, LostError, type Commit, type Hold } from "kahuna-client";
 
-using client = new Client(["127.0.0.1:6379"], { password: "secret", timeoutMs: 1000 });
+using client = new Client(["127.0.0.1:6379"], { password: "secret", timeoutMs: 1000, spread: true });
 await using hold: Hold = await client.mutex("lock").acquire({ signal: AbortSignal.timeout(1000) });
 export const token: bigint = await client.rwlock("lock").read.run(async (held) => held.token);
 export const commits: AsyncIterable<Commit> = client.watch("prefix", { since: await client.timestamp() });

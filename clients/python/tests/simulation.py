@@ -77,6 +77,9 @@ class FakeConnection:
             raise BrokenError("no reply")
         self._exchange.result()
 
+    def can_resume(self) -> bool:
+        return self._exchange.done()
+
     async def _answer(self, call: Call, replies: list[Any], last: asyncio.Task[None] | None) -> None:
         if last is not None:
             await last
@@ -241,6 +244,7 @@ def simulated(test: Callable[[Any, kahuna.aio.Client, Server], Awaitable[None]])
         with (
             mock.patch("time.monotonic", lambda: clock.now),
             mock.patch("kahuna._clock.now", lambda: clock.now + server.suspended),
+            mock.patch("kahuna._grid.time_ns", lambda: int((clock.now + server.suspended) * 1e9)),
             mock.patch("socket.getaddrinfo", server.getaddrinfo),
             mock.patch.object(AsyncRuntime, "offload", server.offload),
             mock.patch.object(AsyncRuntime, "connection", server.connect),

@@ -2,16 +2,20 @@
 
 import ast
 import asyncio
+import collections
 import contextlib
 import functools
 import graphlib
+import itertools
 import os
 import pathlib
+import random
 import socket
 import sys
 import threading
 import time
 import unittest
+from collections.abc import AsyncIterator
 from typing import Any
 from unittest import mock
 
@@ -20,6 +24,7 @@ from simulation import SILENCE, Server, simulated
 import kahuna
 from kahuna import _clock
 from kahuna._connection import Endpoint, OverdueError
+from kahuna._grid import on_grid
 from kahuna._renewer import _position
 from kahuna._runtime import AsyncRuntime, ThreadRuntime
 from kahuna.aio import Client, Hold, Transaction
@@ -1371,6 +1376,131 @@ class Watches(unittest.TestCase):
                 task.cancel()
         asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
         self.assertEqual((await wait).timestamp, 101)
+
+
+@contextlib.asynccontextmanager
+async def instance(server: Server, role: str = "candidate", phase: float = 0) -> AsyncIterator[set[Any]]:
+    """Run a client with two leases, three watches and a role. Provide the connections before its steady state."""
+    server.script = lambda _: NotImplemented
+    server.on("HELLO", FAST_HELLO)
+    server.on("KGET", PUBLISHED)
+    server.on("LOCK", Server.TOKEN if role == "leader" else None)
+    await asyncio.sleep(1.1 - time.monotonic() % 1)
+    async with Client(["first:1", "second:1", "third:1"]) as client:
+        lease = await client.lease()
+        work = [anext(client.watch(prefix)) for prefix in "abc"]
+        if role == "waiter":
+            work.append(client.mutex("a", lease=await client.lease()).acquire())
+        else:
+            work.append(client.election("e").campaign("me"))
+        tasks = [asyncio.ensure_future(each) for each in work]
+        await asyncio.sleep(20 + phase)
+        server.calls.clear()
+        yield set(server.connections)
+        lease.check()
+        assert not server.received("LEASE GRANT"), "the candidate has lost its lease"
+        assert tasks[-1].result().valid if role == "leader" else not tasks[-1].done()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+class Fleets(unittest.TestCase):
+    def test_the_grid_shortens_only_long_intervals(self) -> None:
+        for wall_ms, interval, want in ((100, 3, 2.9), (0, 3, 3), (249, 3, 3), (100, 0.99, 0.99), (-150, 1, 0.9)):
+            with mock.patch("kahuna._grid.time_ns", return_value=wall_ms * 10**6):
+                self.assertEqual(on_grid(interval), want)
+
+    @simulated
+    async def test_the_last_slice_and_one_without_keep_are_whole(self, client: Client, server: Server) -> None:
+        server.on("LOCK", None)
+        for timeout, want in ((2, 2000), (4, 3000)):
+            await asyncio.sleep(0.1)
+            server.calls.clear()
+            with self.assertRaises(kahuna.LockHeldError):
+                await client.mutex("a").acquire(timeout)
+            plain = next(command for command in server.received("LOCK") if "KEEP" not in command)
+            self.assertEqual(int(plain[5]), want)
+            server.on("LOCK", "syntax error", times=1)
+
+    @simulated
+    async def test_an_idle_minute(self, _: Client, server: Server) -> None:
+        roles = {"candidate": {"LOCK": 20}, "waiter": {"LOCK": 20}, "leader": {"LOCKINFO": 60, "KGET": 60}}
+        for role, own in roles.items():
+            async with instance(server, role) as known:
+                await asyncio.sleep(60)
+                counts = collections.Counter(command[0] for command in server.received(""))
+                self.assertEqual(counts, {"LEASE": 24, "KWATCH": 20, **own})
+                self.assertEqual(set(server.connections), known)
+                self.assertLessEqual(sum(connection.open for connection in known), 4)
+                self.assertLess(max((call.at + 0.001) % 0.25 for call in server.calls), 0.005)
+
+    @simulated
+    async def test_a_slow_cluster_gets_few_connections(self, _: Client, server: Server) -> None:
+        self.enterContext(mock.patch("random.uniform", max))  # the counts depend on the pauses
+        for role, want in {"candidate": [0, 2, 8], "waiter": [0, 4, 12], "leader": [0, 7, 13]}.items():
+            opened = dict.fromkeys((1.5, 3, 3.5), 0)
+            for late, phase in itertools.product(opened, range(0, 15, 2)):
+                async with instance(server, role, phase) as known:
+                    for delay, duration in ((late, 30), (0.001, 15)):
+                        server.delay = server.delays["KWATCH READ"] = delay
+                        await asyncio.sleep(duration)
+                    opened[late] = max(opened[late], len(server.connections) - len(known))
+            with self.subTest(role):
+                self.assertEqual(list(opened.values()), want)
+
+    @simulated
+    async def test_a_late_reply_renews_from_its_own_request(self, client: Client, server: Server) -> None:
+        for reply, lost_at in ((1, 5 + 14), ("TRYAGAIN no leader", 14), (0, 5 + 3)):
+            server.script, server.delay = lambda _: NotImplemented, 0
+            await asyncio.sleep(10 - time.monotonic() % 1)
+            began = time.monotonic()
+            lease = await client.lease()
+            server.script, server.delay = lambda _: SILENCE, 3
+            server.on("LEASE RENEW", reply, times=1)
+            await lease.wait()
+            self.assertAlmostEqual(time.monotonic() - began, lost_at, places=1)
+
+    @simulated
+    async def test_a_late_ping_renews_and_ends_nothing(self, client: Client, server: Server) -> None:
+        holds = await acquire_many(client, 5)
+        server.on("LOCKEXTEND", SILENCE)
+        server.delay = 3
+        await asyncio.sleep(13.9)
+        self.assertTrue(all(hold.valid for hold in holds))
+        await asyncio.sleep(0.2)
+        self.assertTrue(server.received("LOCKEXTEND"))
+        self.assertFalse(any(hold.valid for hold in holds))
+
+    @simulated
+    async def test_the_timeout_stays_doubled_until_a_fast_reply(self, client: Client, server: Server) -> None:
+        for delay, timeout in ((1.2, 2.5), (1.3, 5)):
+            async with client.lease():
+                for server.delay in (3, delay):
+                    await asyncio.sleep(9.5)
+                server.delay = 0
+                server.calls.clear()
+                server.drop_connections()
+                await asyncio.sleep(10)
+                self.assertAlmostEqual(server.calls[1].at - server.calls[0].at, timeout + 2.5 / 16, places=2)
+
+    @simulated
+    async def test_a_waiter_leaves_a_frozen_server_within_8_s(self, client: Client, server: Server) -> None:
+        lease = await client.lease(600)
+        await client.get("opens a connection")
+        server.fail_at(["10.0.0.1"], SILENCE)
+        async with asyncio.timeout(8):
+            await client.mutex("a", lease=lease).acquire()
+
+    @simulated
+    async def test_spread_ignores_the_seed_and_keeps_the_ip_version(self, _: Client, server: Server) -> None:
+        server.names["all"] = ["10.0.0.1", "fd00::1", "10.0.0.3"]
+        self.addCleanup(random.seed)
+        for spread, want in ((False, {"10.0.0.1"}), (True, {"10.0.0.1", "10.0.0.2", "10.0.0.3"})):
+            for _attempt in range(100):
+                random.seed(1)
+                async with Client(["all:1", "second:1"], spread=spread) as client:
+                    await client.get("a")
+                self.assertEqual(random.random(), random.Random(1).random())
+            self.assertEqual({connection.peer for connection in server.connections}, want)
 
 
 class Structure(unittest.TestCase):

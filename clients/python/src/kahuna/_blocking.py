@@ -275,6 +275,8 @@ class Client:
     username, password, db and ssl. password can be a function, which each new connection calls. A
     request is retried for timeout seconds, by default 10. label names this client in the owners of its locks, unless
     a lock or election has its own.
+
+    With spread, the client tries the addresses and a host name's IP addresses in a random order.
     """
 
     def __init__(
@@ -283,9 +285,10 @@ class Client:
         *,
         timeout: float | None = None,
         label: str | None = None,
+        spread: bool = False,
         **options: Any,
     ) -> None:
-        self._core = _ThreadClient(addresses, timeout=timeout, label=label, **options)
+        self._core = _ThreadClient(addresses, timeout=timeout, label=label, spread=spread, **options)
 
     def mutex(
         self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None

@@ -86,6 +86,9 @@ class Connection(Protocol):
     async def resume(self, timeout: float) -> None:
         """Go on with the call that has just raised OverdueError."""
 
+    def can_resume(self) -> bool:
+        """Report whether resume would make progress without waiting. It does not block."""
+
     def send(self, commands: Commands) -> None:
         """Queue commands whose replies receive returns. It does not block, and earlier replies may be outstanding.
 
@@ -359,6 +362,9 @@ class ThreadConnection:
             self._unread -= 1
         self._replies = []  # an idle connection must not keep a large reply alive
 
+    def can_resume(self) -> bool:
+        return _await_readable(self._socket, 0)
+
     def send(self, commands: Commands) -> None:
         if not self._wakeup:
             with _converting_errors():
@@ -505,6 +511,9 @@ class AsyncConnection:
         if not self._exchange.done():
             raise OverdueError(f"no reply within {timeout:.1f} s")
         self._check_exchange()
+
+    def can_resume(self) -> bool:
+        return self._exchange is not None and self._exchange.done()
 
     def _check_exchange(self) -> None:
         """Raise the error of the last exchange, if it has failed."""

@@ -9,6 +9,7 @@ from typing import Any
 
 from . import _clock
 from ._connection import Commands, Connection, OverdueError, ReplyError
+from ._grid import on_grid
 from ._lifetime import Lifetime
 from ._patience import Patience
 from ._pool import CALL_TIMEOUT, Link, Pool
@@ -34,7 +35,6 @@ _BATCHES_MAX = 8  # in flight
 _SETTLE_TIME = 1.0
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH
 _OPEN = (b"KWATCH", b"OPEN")
-_READ = (b"KWATCH", b"READ", encode(millis(SLICE)))
 
 
 class MustPollError(Exception):
@@ -188,7 +188,7 @@ class Multiplexer(Request):
                     self._finish(tag, failure)
 
     def _classify(self, error: ReplyError) -> KahunaError:
-        return classify(self.pool.servers[self._index].endpoint.address, error, True)
+        return classify(self.pool.servers[self.index].endpoint.address, error, True)
 
     async def _exchange(
         self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
@@ -223,7 +223,7 @@ class Multiplexer(Request):
         try:
             while self.scope.error() is None:
                 replies = await self._await_replies(link.connection)
-                self.pool.replied(self.pool.servers[self._index], link)
+                self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
                     self._apply(replies)
                     if not (self.requests or self._in_flight or self._unsent):
@@ -249,7 +249,7 @@ class Multiplexer(Request):
                 self._slack = min(2 * self._slack, WATCH_SLACK_MAX)
                 raise OverdueError(f"no reply within {limit:.1f} s")
             if late >= 0:  # the time for which this process did not run is not the server's fault
-                deadline = _clock.now() + min(late, limit)
+                deadline = _clock.now() + max(min(late, limit), self.pool.grace)
                 extended = True
 
     def _next_batch(self) -> Commands:
@@ -261,7 +261,7 @@ class Multiplexer(Request):
             tags = [self._unsent.popleft() for _ in range(min(len(self._unsent), _BATCH_MAX))]
             self._in_flight += [*tags, None]
             self._batches += 1
-            return [*map(self._command, tags), _READ]
+            return [*map(self._command, tags), [b"KWATCH", b"READ", encode(millis(on_grid(SLICE)))]]
 
     def _command(self, tag: bytes) -> list[bytes]:
         if tag not in self.requests:

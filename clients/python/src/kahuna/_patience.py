@@ -8,7 +8,9 @@ from typing import NamedTuple
 
 from ._pool import CALL_TIMEOUT
 
-CHECK_INTERVAL = 4.0  # longer than a slice, so that an idle waiter sends no check
+CHECK_INTERVAL = 4.0
+# The latest first check of a slice. If the check times out, the waiter still leaves a frozen server within 8 s.
+CHECK_SLICE = 5.75
 CHECK_LEAD = 0.25  # the time after the last check for a reply that is already on its way
 # When the first attempt of a request is repeated on a fast cluster.
 REPEAT_LOCK = 3.0
@@ -31,6 +33,7 @@ class Patience(NamedTuple):
     extra: float = 0  # is added to every bound, for a slice or a transfer
     least: float = CALL_TIMEOUT
     repeat: float | None = None  # replaces least on a fast cluster, if another attempt follows
+    standby: bool = False  # whether the request is a slice that another one follows
 
     def limit(self, times: ReplyTimes | None) -> float:
         """Return the time for the reply under the server's estimates."""

@@ -4,6 +4,7 @@ import collections
 import contextlib
 import math
 import os
+import random
 import socket
 import threading
 import weakref
@@ -12,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import _clock
-from ._connection import BrokenError, Connection, Endpoint
+from ._connection import BrokenError, Connection, Endpoint, OverdueError, ReplyError
 from ._lifetime import Lifetime
 from ._resolver import Resolver
 from ._runtime import Event, Runtime
@@ -23,6 +24,7 @@ TRANSACTION_TIMEOUT = 30.0  # a transaction across partitions takes up to 25 s o
 PROBE_TIMEOUT = 2.0  # to connect and get the reply to PING, if there is another address to try
 _TIMEOUT_DEFAULT = 10.0
 _CLOSE_TIMEOUT = 2.5  # for the releases of the acquisitions that close interrupts
+_LATE_POLL_INTERVAL = 0.02
 _OPENING_MAX = 4
 _IDLE_MAX = 64
 RESERVED_MAX = 8
@@ -40,6 +42,7 @@ class Link:
     reusable: bool  # false if its socket timeout is too short for requests other than renewals
     replied: float = -math.inf
     has_watch_set: bool = False  # the set is empty while the link is spare
+    owed: list[Any] | None = None  # receives the replies of the call that has made the link overdue
 
 
 @dataclass(eq=False)
@@ -88,10 +91,12 @@ class Pool:
     Waiters, in this process or in others, can use up the connections that a server accepts. So the
     connection on which a lock or lease was granted is reserved for renewals and releases. If one of
     them times out, the server may refuse a new connection. The old one therefore stays open as the
-    overdue one, until a request of a holder succeeds.
+    overdue one, until a request of a holder succeeds or the replies arrive.
     """
 
-    def __init__(self, runtime: Runtime, addresses: Any, timeout: float | None, options: dict[str, Any]) -> None:
+    def __init__(
+        self, runtime: Runtime, addresses: Any, timeout: float | None, options: dict[str, Any], spread: bool = False
+    ) -> None:
         addresses = addresses if isinstance(addresses, list | tuple) else [addresses]
         if not addresses:
             raise ValueError("the list of addresses is empty; give at least one HOST:PORT")
@@ -102,12 +107,16 @@ class Pool:
         self.has_timeout = timeout is not None  # whether the program has chosen it
         self.current = 0  # the index of the server that new requests try first
         self.refused: dict[object, float] = {}  # when a server last refused a command's new options
+        self._spread = spread
         self._closed = False
         self._begin([Endpoint(runtime.redis_class, address, options) for address in addresses])
         _pools.add(self)
 
     def _begin(self, endpoints: list[Endpoint]) -> None:
         """Create the state that belongs to one process."""
+        if self._spread:
+            random.SystemRandom().shuffle(endpoints)  # the processes of a fleet may all have the same seed
+        self.renewed_slowly = -math.inf  # when the renewer last had a late reply
         self.servers = [Server(endpoint, self._new_resolver(endpoint)) for endpoint in endpoints]
         self._resolving = False  # whether the names have been looked up once
         self.lifetime = Lifetime(self.runtime)  # ends with close
@@ -120,16 +129,21 @@ class Pool:
     def _new_resolver(self, endpoint: Endpoint) -> Resolver | None:
         if endpoint.name is None:
             return None
-        return Resolver(endpoint.name, endpoint.settings.get("socket_type", 0), self.runtime.offload)
+        return Resolver(endpoint.name, endpoint.settings.get("socket_type", 0), self.runtime.offload, self._spread)
 
     def _reset_tasks(self) -> None:
         """Create the state of the threads or tasks that a subclass runs. A fork or a new event loop has ended them."""
 
     @property
+    def grace(self) -> float:
+        """The time for which the renewer's last late reply still shows that the cluster is slow and not silent."""
+        return max(0, self.renewed_slowly + CALL_TIMEOUT - _clock.now())
+
+    @property
     def probe_timeout(self) -> float:
         resolver = self.servers[0].resolver
         has_other = len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
-        return PROBE_TIMEOUT if has_other else CALL_TIMEOUT
+        return PROBE_TIMEOUT if has_other and not self.grace else CALL_TIMEOUT
 
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""
@@ -278,14 +292,48 @@ class Pool:
             link.connection.close()
             server.wake()
 
-    def keep_overdue(self, server: Server, link: Link) -> None:
+    def keep_overdue(self, server: Server, link: Link, owed: list[Any]) -> None:
         """Take back a link whose replies are late. It replaces the previous one."""
         with self._mutex:
+            link.owed = owed
             server.busy.discard(link)
             _close_all(server.overdue)
             server.overdue.append(link)
             if self._closed:
                 self.close_overdue()
+
+    async def restore_overdue(self, server: Server, owed: list[Any]) -> bool:
+        """Wait for the replies that an overdue link owes. If none is an error, reserve the link and return True.
+
+        It polls, because another thread may take or close the link until its replies begin to arrive.
+        """
+        lifetime = self.lifetime
+        deadline = _clock.now() + TRANSACTION_TIMEOUT
+        while await lifetime.wait(_LATE_POLL_INTERVAL) is None and _clock.now() < deadline:
+            with self._mutex:
+                if not server.overdue or server.overdue[0].owed is not owed:
+                    return False
+                if not server.overdue[0].connection.can_resume():
+                    continue
+                link = server.overdue.pop()
+                server.busy.add(link)
+            try:
+                await link.connection.resume(0)
+            except OverdueError:
+                self.keep_overdue(server, link, owed)
+                continue
+            except BaseException as error:
+                self.drop(server, link)
+                if isinstance(error, BrokenError | ReplyError):
+                    return False
+                raise
+            if any(isinstance(reply, ReplyError) for reply in owed):
+                self.keep_overdue(server, link, owed)
+                return False
+            self.replied(server, link)
+            self.put(server, link, RESERVED_MAX)
+            return True
+        return False
 
     def find_reserved(self, index: int) -> int | None:
         """Return how many servers after index the first one with a reserved link is. An overdue link becomes one."""

@@ -7,9 +7,11 @@ import itertools
 import math
 import threading
 from collections.abc import Callable
+from typing import Any
 
 from . import _clock
-from ._connection import TOO_MANY_CLIENTS
+from ._connection import TOO_MANY_CLIENTS, Commands
+from ._grid import on_grid
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
 from ._request import Command, Dialogue, Effect, Request, advance, encode, is_transient, wants_new_connection
@@ -33,7 +35,7 @@ class Renewal:
     """The schedule of one hold or lease.
 
     The TTL counts from before the request was sent, so it ends here no later
-    than on the server. A renewal is due after a third of it. Without one, the loss is reported a
+    than on the server. A renewal is due within a third of it. Without one, the loss is reported a
     tenth of the TTL, at most one second, before its end.
     """
 
@@ -49,6 +51,7 @@ class Renewal:
         self.due = math.inf  # infinite while it is in a batch
         self.failures = 0  # since the last success
         self.unanswered = False  # whether an attempt since then may still take effect
+        self.unsent = False  # whether the only attempt since then has found no working connection
         self.fresh = False  # whether the next attempt opens a connection
         self.batch_max = _BATCH_MAX
 
@@ -65,14 +68,25 @@ class Renewal:
         self.lifetime.deadline = self._deadline()
         self.failures = 0
         self.unanswered = False
+        self.unsent = False
         self.fresh = False
         self.batch_max = _BATCH_MAX
-        self.due = sent + self.interval
+        self.due = sent + on_grid(self.interval, _clock.now() - sent)
+
+    def succeed_late(self, sent: float) -> None:
+        """Record a late reply. A repetition that is in flight plans the next renewal when it ends."""
+        if sent <= self.renewed or self.lifetime.error() is not None:
+            return
+        in_batch = self.due == math.inf
+        self.succeed(sent)
+        if in_batch:
+            self.due = math.inf
 
     def fail(self, error: KahunaError, request: Request, batch_size: int) -> None:
         self.lifetime.overdue = f"{self.what} could not be renewed in time: {error}"
         self.failures += 1
         self.unanswered = self.unanswered or request.unanswered
+        self.unsent = self.failures == 1 and not request.dispatched
         self.fresh = wants_new_connection(error)
         if request.dispatched:
             self.batch_max = math.ceil(batch_size / _PARTS)
@@ -124,6 +138,10 @@ class Renewer:
     connection. Two such splits isolate a name. The TTL has time for four attempts, or for three if
     the second is patient (see Request).
 
+    If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
+    reading the overdue connection, where a late reply renews like any other. It then stays on that
+    connection with twice the timeout, until an attempt is fast again or fails.
+
     One thread or task plans the batches and ends what is overdue. Senders exist only while there
     are batches. The planner waits for a server only if no thread can start for a sender.
     """
@@ -135,6 +153,7 @@ class Renewer:
         self._renewals: set[Renewal] = set()
         self._parts: list[list[Renewal]] = []  # those that wait for a sender; the last is sent first
         self._senders = 0  # the number that send parts
+        self._slow: int | None = None  # the index of the server that has replied late
         self._planning = False
         self._planned = -math.inf  # when the planner wakes next
         self._wake = pool.runtime.event()
@@ -153,6 +172,7 @@ class Renewer:
         with self._mutex:
             self._renewals.discard(renewal)
             if not self._renewals:
+                self._slow = None
                 self._wake.set()
 
     def _reschedule(self, renewal: Renewal) -> None:
@@ -232,16 +252,72 @@ class Renewer:
             self._senders -= 1
             raise
 
-    async def _send(self, batch: list[Renewal], timeout_max: float = math.inf) -> None:
-        """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
+    def _request(self, batch: list[Renewal]) -> Request:
+        if (slow := self._slow) is not None:
+            request = batch[0].request(self._pool, self.lifetime, patient=False)
+            request.slow = True
+            request.index = slow
+            return request
         request = batch[0].request(self._pool, self.lifetime, patient=any(r.unanswered for r in batch))
         request.fresh = any(renewal.fresh for renewal in batch)
-        timeout = min(timeout_max, *(renewal.timeout for renewal in batch))
+        # Another request may have moved the pool away from the reserved link.
+        # A slow cluster accepts no new one in time.
+        reserved = [index for index, server in enumerate(self._pool.servers) if server.reserved]
+        if reserved and request.holder and all(renewal.unsent for renewal in batch):
+            request.index = reserved[0]
+            request.fresh = False
+        return request
+
+    async def _attempt(self, request: Request, commands: Commands, timeout: float, timeout_max: float) -> list[Any]:
+        """Send the commands of a batch, and record whether their server is still slow."""
+        slow_check = not request.holder and self._pool.grace > 0
+        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow or slow_check else timeout
+        replies = await request.attempt(commands, Effect.IDEMPOTENT, min(limit, timeout_max), urgent=True)
+        failed = any(map(is_transient, replies))
+        fast = not failed and _clock.now() - request.sent < timeout / 2
+        if self._slow is not None and (fast or (failed and request.slow)):
+            self._slow = None
+            self._pool.renewed_slowly = -math.inf
+            if fast:  # the repetitions have moved the pool away from the reserved connection
+                self._pool.current = request.index
+        elif request.slow and not (fast or failed):
+            self._pool.renewed_slowly = _clock.now()
+        return replies
+
+    async def _read_late(self, index: int, owed: list[Any], batch: list[Renewal], sent: float) -> None:
+        """Apply the late replies to a batch. The batch is empty if the check of its connection was overdue."""
+        if not await self._pool.restore_overdue(self._pool.servers[index], owed):
+            return
+        renewed = []
+        for renewal, reply in zip(batch, owed, strict=False):
+            dialogue = renewal.dialogue()
+            next(dialogue)
+            try:
+                if advance(dialogue, reply) is None:
+                    renewed.append(renewal)
+            except LostError as error:
+                renewal.lifetime.end(error)
+        with self._mutex:
+            self._slow = index if self._renewals else None
+            self._pool.renewed_slowly = _clock.now()
+            for renewal in renewed:
+                renewal.succeed_late(sent)
+                self._reschedule(renewal)
+
+    async def _send(self, batch: list[Renewal], timeout_max: float = math.inf) -> None:
+        """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
+        request = self._request(batch)
+        timeout = min(renewal.timeout for renewal in batch)
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
         while commands and self.lifetime.error() is None:
             encoded = [[*map(encode, c.args), *request.supported(c.args[0], c.new_options)] for c in commands.values()]
-            replies = await request.attempt(encoded, Effect.IDEMPOTENT, timeout, urgent=True)
+            replies = await self._attempt(request, encoded, timeout, timeout_max)
+            if request.owed is not None and not isinstance(batch[0], Check):
+                late = list(commands) if request.dispatched else []
+                self._pool.runtime.spawn(
+                    functools.partial(self._read_late, request.index, request.owed, late, request.sent)
+                )
             if any(map(is_transient, replies)):
                 request.fail_over()
             following: dict[Renewal, Command] = {}

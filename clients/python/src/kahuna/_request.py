@@ -9,8 +9,18 @@ from typing import Any, NamedTuple
 
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, BrokenError, Commands, OverdueError, ReplyError
+from ._grid import on_grid
 from ._lifetime import Lifetime
-from ._patience import CHECK_INTERVAL, CHECK_LEAD, REPEAT_LOCK, REPEAT_RELEASE, SLOW_UPLOAD, Patience, ReplyTimes
+from ._patience import (
+    CHECK_INTERVAL,
+    CHECK_LEAD,
+    CHECK_SLICE,
+    REPEAT_LOCK,
+    REPEAT_RELEASE,
+    SLOW_UPLOAD,
+    Patience,
+    ReplyTimes,
+)
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, RESERVED_MAX, TRANSACTION_TIMEOUT, Link, Pool, Server
 from .errors import CollectedError, ConflictError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
@@ -28,6 +38,7 @@ WATCH_SLACK_MAX = 24.0
 _TIMEOUT_SLACK = 1.0  # for the reply that reports the timeout of a transaction
 _SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
 _IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
+_UNCHECKED_MAX = 4  # a batch of this size is cheaper to split after a failure than to precede with a PING each time
 _PAUSE_FIRST = 0.02
 _PAUSE_MAX = 1.0
 
@@ -187,11 +198,13 @@ class Request:
         self.unanswered = False  # whether an attempt may still take effect
         self.overdue = False  # whether an attempt has waited in vain for its reply
         self.fresh = False  # whether the next attempt prefers a new connection
+        self.slow = False  # whether the server has replied late, so that its links need no PING
+        self.owed: list[Any] | None = None  # Link.owed, if the last attempt has left an overdue link
         self._left_early = False  # whether a check has ended the last attempt before its longest time
         self._alive = False  # whether the server has passed the last check
         self._patient = patient
         self._moves_pool = skip is None
-        self._index = (pool.current + (skip or 0)) % len(pool.servers)
+        self.index = (pool.current + (skip or 0)) % len(pool.servers)
         self._began = _clock.now()
         self.reached = False  # whether any server has replied since then, to any request
 
@@ -241,11 +254,14 @@ class Request:
             blocking: list[Arg] = []
             optional = list(new_options)
             block = 0.0
+            standby = False
             timeout = probe or attempt
             if wait is not None and wait.until > now:
-                block = min(wait.until - now, SLICE)
-                blocking = [wait.keyword, millis(block)]
                 optional += self._place_options(wait, now)
+                # Without KEEP, waiters whose slices end together could pass each other.
+                standby = b"KEEP" in self.supported(args[0], optional)
+                block = on_grid(SLICE) if standby else min(wait.until - now, SLICE)
+                blocking = [wait.keyword, millis(block)]
                 timeout = block + slack
             elif wait is not None:  # the deadline may leave no time for another attempt
                 repeat = None
@@ -259,7 +275,7 @@ class Request:
                 most = reply_timeout
                 upload = sum(map(len, command)) / SLOW_UPLOAD
                 least = most if effect is Effect.READ else CALL_TIMEOUT + upload  # a large reply may be on its way
-                patience = Patience(most, block + transfer, least, repeat)
+                patience = Patience(most, block + transfer, least, repeat, standby)
             (reply,) = await self.attempt([sent], effect, timeout, patience=patience)
             if not isinstance(reply, KahunaError):
                 return reply
@@ -355,10 +371,10 @@ class Request:
     def fail_over(self, distance: int = 1) -> None:
         if self.scope.error() is not None:  # an interruption says nothing about the server
             return
-        following = (self._index + distance) % len(self.pool.servers)
-        if self._moves_pool and self.pool.current == self._index:
+        following = (self.index + distance) % len(self.pool.servers)
+        if self._moves_pool and self.pool.current == self.index:
             self.pool.current = following
-        self._index = following
+        self.index = following
 
     async def attempt(
         self,
@@ -371,18 +387,24 @@ class Request:
     ) -> list[Any]:
         """Send commands together and once. Return a reply or a KahunaError for each.
 
-        With patience, the timeout bounds only the check of the connection.
+        The batches of a renewer are urgent. With patience, the timeout bounds only the check of the connection.
         If the server refuses a new connection, a holder uses any reserved or overdue one.
         """
-        server = self.pool.servers[self._index]
+        server = self.pool.servers[self.index]
         address = server.endpoint.address
         self.dispatched = False
+        self.owed = None
         self._left_early = False
         replies: list[Any] = []
         failure = link = None
+        # PING detects a dead connection or a frozen server before a write is sent to it, whose
+        # outcome would be unknown. A few renewals or checks have nothing to gain from that.
+        renews = urgent or (self.holder and patience is None)
+        unchecked = self.slow or (renews and len(commands) <= _UNCHECKED_MAX)
+        trusted = math.inf if unchecked else _IDLE_TRUSTED
         try:
             link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
-            await self._call(server, link, commands, effect, timeout, patience, replies)
+            await self._call(server, link, commands, effect, timeout, trusted, patience, replies)
         except (BrokenError, ReplyError) as error:
             self.reached = self.reached or isinstance(error, ReplyError) or server.replied > self._began
             failure = classify(address, error, self.dispatched)
@@ -398,7 +420,7 @@ class Request:
         if self.holder and not any(map(is_transient, results)):
             self.pool.close_overdue()
         refused = self.holder and TOO_MANY_CLIENTS in str(failure) and not self.dispatched
-        if refused and (distance := self.pool.find_reserved(self._index)) is not None:
+        if refused and (distance := self.pool.find_reserved(self.index)) is not None:
             self.fail_over(distance)
             return await self.attempt(commands, effect, timeout, urgent=urgent, patience=patience)
         return results
@@ -410,22 +432,21 @@ class Request:
         commands: Commands,
         effect: Effect,
         timeout: float,
+        trusted: float,
         patience: Patience | None,
         replies: list[Any],
     ) -> None:
-        """Use a link for commands, and give it back to the pool."""
+        """Use a link for commands, and give it back to the pool. Check it first if it was idle for trusted seconds."""
         pool = self.pool
+        precheck: list[Any] = []  # the reply to that check
         try:
             unwatch = self.scope.on_end(lambda _: link.connection.interrupt())
             try:
-                # PING detects a dead connection or a frozen server before a write is sent to it, whose
-                # outcome would be unknown. A single renewal has nothing to gain from that.
-                trusted = math.inf if self.holder and len(commands) == 1 and patience is None else _IDLE_TRUSTED
                 if self._patient:
-                    await self._await_majority(server, link, timeout)
+                    await self._await_majority(server, link, timeout, precheck)
                     timeout = min(2 * timeout, CALL_TIMEOUT)
                 elif _clock.now() - link.replied >= trusted or link.connection.closed_by_server():
-                    await self._ping(server, link, min(timeout, pool.probe_timeout))
+                    await self._ping(server, link, min(timeout, pool.probe_timeout), precheck)
                 if self.scope.error() is not None:
                     raise BrokenError("the request was interrupted")
                 self.reached = True
@@ -438,7 +459,8 @@ class Request:
         except BaseException as error:
             accepted = self.holder and link.replied > -math.inf
             if accepted and isinstance(error, OverdueError) and self.scope.error() is None:
-                pool.keep_overdue(server, link)
+                self.owed = replies if self.dispatched else precheck
+                pool.keep_overdue(server, link, self.owed)
             else:
                 pool.drop(server, link)
             if isinstance(error, BrokenError) and self.scope.error() is None:
@@ -472,9 +494,13 @@ class Request:
     async def _call_while_alive(self, link: Link, commands: Commands, patience: Patience, replies: list[Any]) -> None:
         """Make a call that may take long. Give it up early if the server is frozen, or would have replied by now."""
         latest = self.sent + patience.limit(None)
-        pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + CHECK_INTERVAL)
+        first_check = CHECK_SLICE if patience.standby else CHECK_INTERVAL
+        pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + first_check)
         with contextlib.suppress(OverdueError):
             return await link.connection.call(commands, pause, replies)
+        if patience.standby and self.pool.grace:
+            with contextlib.suppress(OverdueError):
+                return await link.connection.resume(self.pool.grace)
         # A check also fails if only new connections are slow, so it shortens only the longest calls.
         earliest = latest if patience.most < TRANSACTION_TIMEOUT else self.sent + CALL_TIMEOUT
         last = False
@@ -501,7 +527,7 @@ class Request:
     async def _check_server(self) -> tuple[bool, ReplyTimes | None]:
         """Return whether the server answers or promptly refuses another connection, and its estimates."""
         check = Request(self.pool, self.scope)
-        check._index = self._index
+        check.index = self.index
         check.fresh = True  # an idle connection may have been dropped
         (reply,) = await check.attempt([[b"HELLO", b"2", b"REPLYTIME"]], Effect.READ, PROBE_TIMEOUT)
         hello = fields(reply) if isinstance(reply, list) else {}
@@ -509,16 +535,14 @@ class Request:
             return True, ReplyTimes(hello[b"usual-reply-ms"] / 1000, hello[b"longest-reply-ms"] / 1000)
         return not is_transient(reply) or _clock.now() - check._began < PROBE_TIMEOUT / 2, None
 
-    async def _ping(self, server: Server, link: Link, timeout: float) -> None:
-        replies: list[Any] = []
+    async def _ping(self, server: Server, link: Link, timeout: float, replies: list[Any]) -> None:
         await link.connection.call([[b"PING"]], timeout, replies)
         # A user without permission for PING gets a reply too.
         if isinstance(replies[0], ReplyError) and "'ping'" not in str(replies[0]):
             raise replies[0]
         self.pool.replied(server, link)
 
-    async def _await_majority(self, server: Server, link: Link, timeout: float) -> None:
-        replies: list[Any] = []
+    async def _await_majority(self, server: Server, link: Link, timeout: float, replies: list[Any]) -> None:
         await link.connection.call([[b"TIMESTAMP"]], timeout, replies)
         if isinstance(replies[0], ReplyError) and str(replies[0]).startswith(_TEMPORARY):
             raise replies[0]
@@ -555,7 +579,7 @@ class Session(Request):
         self.scope.check()
         if (link := self._link) is None:
             raise UnavailableError("the connection of the transaction is closed; nothing was changed")
-        server = self.pool.servers[self._index]
+        server = self.pool.servers[self.index]
         replies: list[Any] = []
         self.sent = _clock.now()
         self._transfer += _transfer_time([command])
@@ -599,7 +623,7 @@ class Session(Request):
             return
         self._link = None
         self._unwatch()
-        server = self.pool.servers[self._index]
+        server = self.pool.servers[self.index]
         if reuse and self.scope.error() is None:
             self.pool.put(server, link, 0)
         else:

@@ -2,6 +2,7 @@
 
 import ipaddress
 import math
+import random
 import socket
 import threading
 from collections.abc import Awaitable, Callable
@@ -30,11 +31,12 @@ class Resolver:
     so a holder does not depend on the name service.
     """
 
-    def __init__(self, host: str, family: int, offload: Offload) -> None:
+    def __init__(self, host: str, family: int, offload: Offload, spread: bool = False) -> None:
         self.host = host
         self.addresses: list[str] = []  # is replaced, and never changed in place
         self._family = family
         self._offload = offload
+        self._spread = spread
         self._mutex = threading.RLock()  # orders the changes of addresses
         self._error: Exception | None = None  # of the last lookup
         self._began = -math.inf  # when the last lookup began
@@ -66,6 +68,10 @@ class Resolver:
         try:
             results = socket.getaddrinfo(self.host, None, self._family, socket.SOCK_STREAM)
             found = [socket.getnameinfo(result[4], socket.NI_NUMERICHOST)[0] for result in results]
+            if self._spread and found:
+                prefers_ipv6 = ":" in found[0]
+                random.SystemRandom().shuffle(found)
+                found.sort(key=lambda address: (":" in address) != prefers_ipv6)
             with self._mutex:
                 known = [address for address in self.addresses if address in found]
                 self.addresses = list(dict.fromkeys(known + found))

@@ -28,6 +28,8 @@ class Client(Keys):
     username, password, db and ssl. password can be a function or a coroutine function, which each new
     connection calls. A request is retried for timeout seconds, by default 10. label names this client in the owners of
     its locks, unless a lock or election has its own.
+
+    With spread, the client tries the addresses and a host name's IP addresses in a random order.
     """
 
     _runtime: type[Runtime] = AsyncRuntime
@@ -39,9 +41,10 @@ class Client(Keys):
         *,
         timeout: float | None = None,
         label: str | None = None,
+        spread: bool = False,
         **options: Any,
     ) -> None:
-        super().__init__(RenewingPool(self._runtime(), addresses, timeout, options))
+        super().__init__(RenewingPool(self._runtime(), addresses, timeout, options, spread))
         self._label = check_label(label)
 
     def _label_or(self, label: str | None) -> str | None:
