@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -60,6 +61,38 @@ func TestOnlyAMarkedLeaseOfItsHolderSavesTheWrite(t *testing.T) {
 		w.is("another user", false)(s.Announces(ctx, &op.LeaseAttach{Member: attach.Member, Caller: op.Caller{User: []byte("other")}}, nil))
 		w.Do(0, &op.LeaseSeal{ID: id})
 		w.is("a sealed lease", false)(s.Announces(ctx, attach, nil))
+	})
+}
+
+// countingRouter counts the request batches, each of which needs a confirmed read.
+type countingRouter struct {
+	lessor.Router
+	batches atomic.Int64
+}
+
+func (r *countingRouter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
+	r.batches.Add(1)
+	return r.Router.Do(ctx, ops)
+}
+
+func TestSliceReadsItsLeaseOnce(t *testing.T) {
+	run(t, 1, 1, func(t *testing.T, w *world) {
+		router, id := &countingRouter{Router: w.Nodes[0].Router()}, w.grant(5*time.Second, 0)
+		s := lessor.New(router, w.coords[0], lessor.NewWaits(rpc.Peers{})) // It gets no announcements.
+		defer s.Close()
+		attach := &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("l"), []byte("me"))}, Waits: true}
+		w.Do(0, attach)
+		ended, stop := s.Watch(id)
+		defer stop()
+		w.is("a marked lease", true)(s.Announces(t.Context(), attach, nil))
+		time.Sleep(3 * time.Second)
+		if n := router.batches.Load(); n != 1 {
+			t.Errorf("a slice made %d reads, want 1", n)
+		}
+		time.Sleep(3500 * time.Millisecond)
+		if ended.Err() == nil {
+			t.Error("the waiter has missed the end of its lease")
+		}
 	})
 }
 

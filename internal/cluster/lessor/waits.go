@@ -81,14 +81,23 @@ func (s *Service) Watch(id op.LeaseID) (ended context.Context, stop func()) {
 
 // Announces reports whether a lease passes a waiter's preconditions and lists its hold, and whether its
 // leader will announce its end. held may be nil.
+//
+// Every slice of a wait calls it, so it makes one confirmed read, which also replaces the next check.
 func (s *Service) Announces(ctx context.Context, attach *op.LeaseAttach, held *op.LeaseHeld) (bool, error) {
-	state, _, err := s.readLease(ctx, attach.ID)
-	passes := err == nil && !state.Sealed && attach.Caller.MayUse(&state) && (held == nil || held.Binding == state.Binding)
-	if !passes || !state.Waited {
+	id := attach.ID
+	results, err := do(ctx, s.router,
+		&op.Version{Name: id.Name(), Full: true}, &op.Version{Name: id.Attachment(attach.Name)}, &op.LeaseGet{ID: id, Caller: admin})
+	if err != nil {
 		return false, unavailable(err)
 	}
-	listed, err := existing(ctx, s.router, []op.Name{attach.ID.Attachment(attach.Name)})
-	return len(listed) > 0, unavailable(err)
+	record, listing, lease := &results[0], &results[1], &results[2]
+	state, err := op.DecodeLease(record.Value)
+	passes := err == nil && lease.Done && attach.Caller.MayUse(&state) && (held == nil || held.Binding == state.Binding)
+	if !passes || !state.Waited || !listing.Found {
+		return false, nil
+	}
+	s.waits.planCheck(id, lease)
+	return true, nil
 }
 
 // check reads a watched lease and schedules the next check.
@@ -101,10 +110,15 @@ func (w *Waits) check(id op.LeaseID, e *watched) {
 		e.cancel()
 		return
 	}
+	w.planCheck(id, &out.Result)
+}
+
+// planCheck schedules the check of a watched lease for when it could have run out, given the result of a LeaseGet.
+func (w *Waits) planCheck(id op.LeaseID, lease *op.Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if e.waiters > 0 {
-		e.recheck.Reset(max(time.Duration(min(out.Int, recheckMax.Milliseconds()))*time.Millisecond, recheckMin))
+	if e := w.byID[id]; e != nil {
+		e.recheck.Reset(max(time.Duration(min(lease.Int, recheckMax.Milliseconds()))*time.Millisecond, recheckMin))
 	}
 }
 
