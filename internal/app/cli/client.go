@@ -32,6 +32,11 @@ func clientFlags() []cli.Flag {
 	}
 }
 
+// spreadFlag is for the subcommands that a fleet keeps running.
+func spreadFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "spread", Usage: "try the addresses in a random order, so that many processes use all nodes [$KAHUNA_SPREAD=1]"}
+}
+
 func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON"} }
 
 const callTimeoutDefault = 10 * time.Second

@@ -43,7 +43,7 @@ func clientVariable(name string) bool {
 	if strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || name == "KAHUNA_LEASE_ID" || name == "KAHUNA_LEASE_TTL_MS" {
 		return true
 	}
-	flags := append(flagNames(append(clientFlags(), importSourceFlags()...)), "allow-unencrypted")
+	flags := append(flagNames(append(clientFlags(), importSourceFlags()...)), "allow-unencrypted", "spread")
 	return slices.ContainsFunc(flags, func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
@@ -51,6 +51,15 @@ func clientVariable(name string) bool {
 
 // option returns the value of a client flag, falling back to the environment.
 func (c *invocation) option(flag string) string { return c.optionOr(flag, "") }
+
+// boolOption is option for a boolean flag.
+func (c *invocation) boolOption(flag string) (bool, error) {
+	on, ok := config.ParseBool(cmp.Or(c.option(flag), "no"))
+	if !ok {
+		return false, fmt.Errorf("%s: %q is not allowed, it must be true or false", config.EnvName(flag), c.variable(flag))
+	}
+	return on, nil
+}
 
 // optionOr is option, but a value from a URL overrides the environment.
 func (c *invocation) optionOr(flag, fromURL string) string {
@@ -211,9 +220,9 @@ func (c *invocation) credentials(url access) (user, password string, err error) 
 
 // tlsConfig returns nil if TLS is off.
 func (c *invocation) tlsConfig(byURL bool) (*tls.Config, error) {
-	on, ok := config.ParseBool(cmp.Or(c.option("tls"), "no"))
-	if !ok {
-		return nil, fmt.Errorf("KAHUNA_TLS: %q is not allowed, it must be true or false", c.variable("tls"))
+	on, err := c.boolOption("tls")
+	if err != nil {
+		return nil, err
 	}
 	return c.loadTLS("", on || byURL)
 }

@@ -46,6 +46,7 @@ func leaseCommand() *cli.Command {
 		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the keys stay if this process dies", Value: lockrun.TTLDefault},
 		&cli.Int64Flag{Name: "id", Usage: "continue the live lease with this `ID` instead of granting one", DefaultText: "a new lease"},
 		graceFlag(), onLostFlag("lease"),
+		spreadFlag(),
 	}, clientFlags()...)
 	command := clientCommand("lease", "[options] -- COMMAND [ARGUMENT...]", "run a command with keys that exist while it runs", flags,
 		func(c *invocation) error {

@@ -52,6 +52,7 @@ func lockCommand() *cli.Command {
 		&cli.StringFlag{Name: "label", Usage: "text that others see in the owner ID, which becomes LABEL@HOST:PID:RANDOM and stays unique"},
 		graceFlag(), onLostFlag("lock"),
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
+		spreadFlag(),
 	}, clientFlags()...)
 	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, lock)
 	command.Description = lockDescription
@@ -102,8 +103,12 @@ func runOptions(c *invocation) (lockrun.Options, error) {
 	if err := checkRun(o); err != nil {
 		return o, usage(fmt.Errorf("%w; see kahuna %s --help", err, c.Command.Name))
 	}
-	var err error
+	spread, err := c.boolOption("spread")
+	if err != nil {
+		return o, usage(err)
+	}
 	o.Client, err = c.clientOptions()
+	o.Client.Spread = spread
 	// The command must reach the same database in the same way.
 	if addr := c.option("addr"); strings.Contains(addr, "://") {
 		o.Addr = addr
