@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// checkLinger is how long a check outlasts its requests. The next late slice then needs no new connection.
+const checkLinger = idleSilence + leaderInterval
+
 // pinger checks whether the server at one address of a Pool responds.
 type pinger struct {
 	pool *Pool
@@ -95,7 +98,7 @@ func (g *pinger) end(silent bool) (ended bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	closed := g.pool.open.Err() != nil
-	if !silent && !closed && (g.check.requests > 0 || time.Since(g.check.left) <= idleSilence) {
+	if !silent && !closed && (g.check.requests > 0 || time.Since(g.check.left) < checkLinger) {
 		return false
 	}
 	if silent && !closed {

@@ -44,6 +44,19 @@ func (p *Pool) keepOverdue(addr int, c *conn) {
 	}
 }
 
+// keepIfAwaited is keepOverdue for a connection that was not the reserved one. It keeps only one with late renewals, and
+// replaces no other.
+func (p *Pool) keepIfAwaited(addr int, c *conn) {
+	p.mu.Lock()
+	free := p.overdue[addr] == nil
+	p.mu.Unlock()
+	if free && c.onLate != nil {
+		p.keepOverdue(addr, c)
+	} else {
+		c.net.Close()
+	}
+}
+
 func (p *Pool) closeOverdue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +176,11 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(c
 		reserved = p.take(p.reserved, c.next)
 	}
 	if reserved == nil {
+		if !fresh {
+			c.keepOverdue = p.keepIfAwaited
+		}
 		err = do(ctx, c)
+		c.keepOverdue = nil
 		reserved = p.takeIfRefused(c, err)
 	}
 	if reserved == nil {
