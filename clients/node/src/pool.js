@@ -272,8 +272,6 @@ export class Pool {
   lifetime = new Lifetime();
   /** The index of the server that new requests try first. */
   current = 0;
-  /** When the renewer last had a late reply. */
-  renewedSlowly = -Infinity;
   /**
    * When a server last refused the new options of a command.
    * @type {Map<import("./connection.js").Arg, number>}
@@ -305,15 +303,10 @@ export class Pool {
     this.watches = newWatchMux(this);
   }
 
-  /** @returns {number} the time for which the renewer's last late reply still shows that the cluster is slow and not silent */
-  get graceMs() {
-    return Math.max(0, this.renewedSlowly + CALL_TIMEOUT_MS - now());
-  }
-
   /** @returns {number} */
   get probeTimeoutMs() {
     const hasOther = this.servers.length > 1 || (this.servers[0].resolver?.addresses.length ?? 1) > 1;
-    return hasOther && this.graceMs === 0 ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+    return hasOther ? PROBE_TIMEOUT_MS : CALL_TIMEOUT_MS;
   }
 
   /**

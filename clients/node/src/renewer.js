@@ -332,10 +332,7 @@ export class Renewer {
     const fast = !failed && now() - request.sent < timeoutMs / 2;
     if (fast || (failed && request.slow)) {
       this.#slow = undefined;
-      this.#pool.renewedSlowly = -Infinity;
       if (fast) this.#pool.current = request.index; // the repetitions have moved the pool away from the reserved connection
-    } else if (request.slow) {
-      this.#pool.renewedSlowly = now();
     }
   }
 
@@ -349,7 +346,6 @@ export class Renewer {
     const replies = owed && (await this.#pool.servers[index].restoreOverdue(owed));
     if (!replies || this.#schedules.size === 0) return;
     this.#slow = index;
-    this.#pool.renewedSlowly = now();
     if (!dispatched) return; // the reply is that to the check of the connection
     batch.forEach((schedule, i) => {
       const dialogue = schedule.dialogue();
@@ -373,8 +369,7 @@ export class Renewer {
     const request = this.#request(batch);
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     const checks = batch[0] instanceof Check;
-    const slow = checks ? this.#pool.graceMs > 0 : request.slow;
-    const limitMs = slow ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
+    const limitMs = request.slow ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
       const dialogue = schedule.dialogue();

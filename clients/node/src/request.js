@@ -533,7 +533,6 @@ export class Request {
     /** @type {Lifetime | undefined} */ let checks;
     const monitor = async () => {
       checks = new Lifetime(undefined, signal);
-      if (patience.standby && this.#pool.graceMs > 0) await sleep(this.#pool.graceMs, checks.signal);
       let silentSince;
       do {
         silentSince = Math.max(sent, connection.received);

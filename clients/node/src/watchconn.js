@@ -123,13 +123,13 @@ export class WatchConnection {
   }
 
   /**
-   * Fails the connection when no byte has arrived for a slice and its slack. A slow cluster gets more time once.
+   * Fails the connection when no byte has arrived for a slice and its slack.
    * @returns {void}
    */
   #limitSilence() {
     const limitMs = SLICE_MS + this.#mux.slackMs;
-    const expire = (graceMs = 0) => {
-      const leftMs = Math.max(this.#connection.received + limitMs - now(), graceMs);
+    const expire = () => {
+      const leftMs = this.#connection.received + limitMs - now();
       if (leftMs > 0) {
         this.#stopTimer = onTimeout(leftMs, expire);
         return;
@@ -137,7 +137,7 @@ export class WatchConnection {
       this.#mux.slackMs = Math.min(2 * this.#mux.slackMs, WATCH_SLACK_MAX_MS);
       this.#end?.(new OverdueError(`no reply within ${limitMs} ms`));
     };
-    this.#stopTimer = onTimeout(limitMs, () => expire(this.#mux.pool.graceMs));
+    this.#stopTimer = onTimeout(limitMs, expire);
   }
 
   /**

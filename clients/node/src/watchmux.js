@@ -31,7 +31,7 @@ export class WatchMux {
   requests = new Map();
   /** The time for the reply after a slice. */
   slackMs = WATCH_SLACK_MS;
-  pool;
+  #pool;
   #nextTag = 1;
   /**
    * The lifetime of the loop that serves the requests, if one is running.
@@ -48,7 +48,7 @@ export class WatchMux {
 
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
-    this.pool = pool;
+    this.#pool = pool;
   }
 
   /**
@@ -90,7 +90,7 @@ export class WatchMux {
       return;
     }
     this.#stop();
-    for (const server of this.pool.servers) server.closeIdle(this.#cancelled);
+    for (const server of this.#pool.servers) server.closeIdle(this.#cancelled);
     this.#cancelled = 0;
   }
 
@@ -107,9 +107,9 @@ export class WatchMux {
    * @returns {Promise<void>}
    */
   async #run() {
-    const lifetime = new Lifetime(this.pool.lifetime);
+    const lifetime = new Lifetime(this.#pool.lifetime);
     const { signal } = lifetime;
-    const request = new Request(this.pool);
+    const request = new Request(this.#pool);
     request.fresh = this.#fresh;
     this.#running = lifetime;
     for (let pause = PAUSE_FIRST_MS; this.requests.size > 0 && !signal.aborted; ) {
@@ -167,12 +167,12 @@ export class WatchMux {
   #failUnreached(failure, dispatched) {
     const time = now();
     const reachedNow = dispatched || failure.cause === undefined; // an error reply has no cause
-    const replied = Math.max(...this.pool.servers.map((server) => server.replied));
+    const replied = Math.max(...this.#pool.servers.map((server) => server.replied));
     let leastMs = Infinity;
     for (const { cursor, reject } of this.requests.values()) {
       cursor.reached ||= reachedNow || replied > cursor.began;
       if (cursor.reached) continue;
-      const leftMs = cursor.began + this.pool.timeoutMs - time;
+      const leftMs = cursor.began + this.#pool.timeoutMs - time;
       if (leftMs > 0) leastMs = Math.min(leastMs, leftMs);
       else reject(unavailable(["KCHANGES", ...cursor.query], failure));
     }

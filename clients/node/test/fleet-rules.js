@@ -66,11 +66,11 @@ simulated("an idle minute", async (_, server) => {
   }
 });
 
-for (const [role, want] of Object.entries({ candidate: [0, 2, 8], waiter: [0, 4, 12], leader: [0, 7, 13] })) {
-  simulated(`a slow cluster gets few connections from a ${role}`, async (_, server, t) => {
+for (const [role, want] of Object.entries({ candidate: [0, 2, 15], waiter: [0, 2, 22], leader: [0, 15, 27] })) {
+  simulated(`the connections of a ${role} to a slow cluster`, async (_, server, t) => {
     t.mock.method(Math, "random", () => 0.5); // the counts depend on the pauses
     const most = [0, 0, 0];
-    for (const [i, lateMs] of [1500, 3000, 3500].entries()) {
+    for (const [i, lateMs] of [1500, 2700, 3500].entries()) {
       for (let phaseMs = 0; phaseMs < 15_000; phaseMs += 2000) {
         const opened = await runInstance(server, role, phaseMs, async () => {
           server.delayMs = lateMs;

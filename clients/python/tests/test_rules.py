@@ -1434,10 +1434,10 @@ class Fleets(unittest.TestCase):
                 self.assertLess(max((call.at + 0.001) % 0.25 for call in server.calls), 0.005)
 
     @simulated
-    async def test_a_slow_cluster_gets_few_connections(self, _: Client, server: Server) -> None:
+    async def test_the_connections_to_a_slow_cluster(self, _: Client, server: Server) -> None:
         self.enterContext(mock.patch("random.uniform", max))  # the counts depend on the pauses
-        for role, want in {"candidate": [0, 2, 8], "waiter": [0, 4, 12], "leader": [0, 7, 13]}.items():
-            opened = dict.fromkeys((1.5, 3, 3.5), 0)
+        for role, want in {"candidate": [0, 2, 14], "waiter": [0, 2, 19], "leader": [0, 15, 27]}.items():
+            opened = dict.fromkeys((1.5, 2.7, 3.5), 0)
             for late, phase in itertools.product(opened, range(0, 15, 2)):
                 async with instance(server, role, phase) as known:
                     for delay, duration in ((late, 30), (0.001, 15)):

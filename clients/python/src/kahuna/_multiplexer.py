@@ -249,7 +249,7 @@ class Multiplexer(Request):
                 self._slack = min(2 * self._slack, WATCH_SLACK_MAX)
                 raise OverdueError(f"no reply within {limit:.1f} s")
             if late >= 0:  # the time for which this process did not run is not the server's fault
-                deadline = _clock.now() + max(min(late, limit), self.pool.grace)
+                deadline = _clock.now() + min(late, limit)
                 extended = True
 
     def _next_batch(self) -> Commands:

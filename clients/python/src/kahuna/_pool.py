@@ -116,7 +116,6 @@ class Pool:
         """Create the state that belongs to one process."""
         if self._spread:
             random.SystemRandom().shuffle(endpoints)  # the processes of a fleet may all have the same seed
-        self.renewed_slowly = -math.inf  # when the renewer last had a late reply
         self.servers = [Server(endpoint, self._new_resolver(endpoint)) for endpoint in endpoints]
         self._resolving = False  # whether the names have been looked up once
         self.lifetime = Lifetime(self.runtime)  # ends with close
@@ -135,15 +134,10 @@ class Pool:
         """Create the state of the threads or tasks that a subclass runs. A fork or a new event loop has ended them."""
 
     @property
-    def grace(self) -> float:
-        """The time for which the renewer's last late reply still shows that the cluster is slow and not silent."""
-        return max(0, self.renewed_slowly + CALL_TIMEOUT - _clock.now())
-
-    @property
     def probe_timeout(self) -> float:
         resolver = self.servers[0].resolver
         has_other = len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
-        return PROBE_TIMEOUT if has_other and not self.grace else CALL_TIMEOUT
+        return PROBE_TIMEOUT if has_other else CALL_TIMEOUT
 
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""

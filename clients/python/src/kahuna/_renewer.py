@@ -270,18 +270,14 @@ class Renewer:
 
     async def _attempt(self, request: Request, commands: Commands, timeout: float, timeout_max: float) -> list[Any]:
         """Send the commands of a batch, and record whether their server is still slow."""
-        slow_check = not request.holder and self._pool.grace > 0
-        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow or slow_check else timeout
+        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow else timeout
         replies = await request.attempt(commands, Effect.IDEMPOTENT, min(limit, timeout_max), urgent=True)
         failed = any(map(is_transient, replies))
         fast = not failed and _clock.now() - request.sent < timeout / 2
         if self._slow is not None and (fast or (failed and request.slow)):
             self._slow = None
-            self._pool.renewed_slowly = -math.inf
             if fast:  # the repetitions have moved the pool away from the reserved connection
                 self._pool.current = request.index
-        elif request.slow and not (fast or failed):
-            self._pool.renewed_slowly = _clock.now()
         return replies
 
     async def _read_late(self, index: int, owed: list[Any], batch: list[Renewal], sent: float) -> None:
@@ -299,7 +295,6 @@ class Renewer:
                 renewal.lifetime.end(error)
         with self._mutex:
             self._slow = index if self._renewals else None
-            self._pool.renewed_slowly = _clock.now()
             for renewal in renewed:
                 renewal.succeed_late(sent)
                 self._reschedule(renewal)

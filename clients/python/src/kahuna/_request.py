@@ -498,9 +498,6 @@ class Request:
         pause = min(patience.limit(ReplyTimes()) - CHECK_LEAD, _transfer_time(commands) + first_check)
         with contextlib.suppress(OverdueError):
             return await link.connection.call(commands, pause, replies)
-        if patience.standby and self.pool.grace:
-            with contextlib.suppress(OverdueError):
-                return await link.connection.resume(self.pool.grace)
         # A check also fails if only new connections are slow, so it shortens only the longest calls.
         earliest = latest if patience.most < TRANSACTION_TIMEOUT else self.sent + CALL_TIMEOUT
         last = False
