@@ -78,7 +78,7 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 func (l *Leadership) keepPublished() {
 	leading, interval := l.Context(), min(l.lease.ttl/6, keyCheckInterval)
 	defer func() { l.lease.stop(context.Cause(leading)) }()
-	for sleep(leading, onGrid(time.Now(), interval)) {
+	for sleep(leading, onGrid(time.Now(), interval, renewalStep)) {
 		key, err := l.send(leading, true, "KGET", l.e.name, "META")
 		if Unchanged(err) || Uncertain(err) || err == nil && !key.Nil() && key.number("lease") == l.lease.ID() {
 			continue

@@ -13,9 +13,9 @@ import (
 func TestGridIsEarlyAndNeverLate(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ from, interval, want time.Duration }{
-		{0, 5000 * ms, 5000 * ms}, {ms, 5000 * ms, 4999 * ms}, {249 * ms, 5000 * ms, 4751 * ms}, {0, 1100 * ms, 1000 * ms}, {100 * ms, 999 * ms, 999 * ms},
+		{0, 5000 * ms, 5000 * ms}, {ms, 5000 * ms, 4999 * ms}, {199 * ms, 5000 * ms, 4801 * ms}, {0, 1100 * ms, 1000 * ms}, {100 * ms, 999 * ms, 999 * ms},
 	} {
-		if got := onGrid(time.Unix(1e9, 0).Add(c.from), c.interval); got != c.want {
+		if got := onGrid(time.Unix(1e9, 0).Add(c.from), c.interval, renewalStep); got != c.want {
 			t.Errorf("%v from %v became %v, want %v", c.interval, c.from, got, c.want)
 		}
 	}
@@ -23,10 +23,10 @@ func TestGridIsEarlyAndNeverLate(t *testing.T) {
 
 func TestRenewalsAndSlicesMeetOnTheGrid(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		time.Sleep(100*time.Millisecond + time.Microsecond)
+		time.Sleep(150*time.Millisecond + time.Microsecond)
 		hold := mustLock(t, p)
 		p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Wait: 5500 * time.Millisecond})
-		if got := f.waitOptions(); !slices.Contains(got, "WAIT 2900 KEEP") || !slices.Contains(got, "WAIT 2600 WAITED 2900") {
+		if got := f.waitOptions(); !slices.Contains(got, "WAIT 2950 KEEP") || !slices.Contains(got, "WAIT 2550 WAITED 2950") {
 			t.Errorf("the slices were %q", got)
 		}
 		if got := hold.Expiry().Sub(f.began) - TTLDefault; got != 5*time.Second {
@@ -108,7 +108,7 @@ func TestSlowServerThenSilentConnection(t *testing.T) {
 			case <-hold.Renewed():
 			case <-hold.Context().Done():
 			}
-			if took := time.Since(due); took.Truncate(gridStep) != want {
+			if took := time.Since(due); took.Truncate(250*time.Millisecond) != want {
 				t.Errorf("the renewal took %v, want %v", took, want)
 			}
 		})

@@ -253,7 +253,7 @@ func (r *renewer) send(batch []*schedule) {
 // nextDue returns the time of the next renewal, which is at most a third of the TTL after the last.
 func (s *schedule) nextDue(c *clock) time.Time {
 	last := s.ends.Add(-s.ttl)
-	return last.Add(onGrid(c.standard(last), s.ttl/3))
+	return last.Add(onGrid(c.standard(last), s.ttl/3, renewalStep))
 }
 
 // succeed notes the success of an attempt that began at a time. The caller holds renewer.mu.

@@ -73,7 +73,7 @@ func (w *wait) run(ctx context.Context, c *Client, command func(options []string
 func (w *wait) send(ctx context.Context, c *Client, slice time.Duration, command []string) (Reply, error) {
 	pt := patience{most: w.slack, extra: slice}
 	monitor := w.pool.monitor
-	if slice >= waitSlice-gridStep { // The caller of a shorter wait expects a reply soon.
+	if slice >= waitSlice-sliceStep { // The caller of a shorter wait expects a reply soon.
 		monitor = w.pool.monitorSlice
 	}
 	// A request with waitSlack is not repeated early. That would save little time, and the first one may still be granted.

@@ -2,7 +2,7 @@
 
 import { now, setAlarm } from "./clock.js";
 import { KahunaError, LostError, ServerError } from "./errors.js";
-import { onGrid } from "./grid.js";
+import { onGrid, RENEWAL_STEP_MS } from "./grid.js";
 import { onAbort } from "./lifetime.js";
 import { CALL_TIMEOUT_MS, PROBE_TIMEOUT_MS } from "./pool.js";
 import { isTransient, Request, TOO_MANY_CLIENTS, wantsNewConnection } from "./request.js";
@@ -121,7 +121,7 @@ export class Schedule {
     this.unsent = false;
     this.fresh = false;
     this.batchMax = BATCH_MAX;
-    this.due = sent + onGrid(this.intervalMs, now() - sent);
+    this.due = sent + onGrid(this.intervalMs, now() - sent, RENEWAL_STEP_MS);
   }
 
   /**

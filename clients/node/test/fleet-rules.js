@@ -13,7 +13,7 @@ async function runInstance(server, role, phaseMs, observe) {
   server.on("HELLO", ["usual-reply-ms", 40n, "longest-reply-ms", 6000n]);
   server.on("KGET", ["value", Buffer.from("me"), "lease", LEASE, "timestamp", 1n]);
   server.on("LOCK", role === "leader" ? TOKEN : null);
-  await sleep(1100 - (Date.now() % 1000));
+  await sleep(1150 - (Date.now() % 1000));
   const client = new Client(["first:1", "second:1", "third:1"]);
   try {
     const held = [await client.lease()];
@@ -35,7 +35,7 @@ async function runInstance(server, role, phaseMs, observe) {
 
 test("the grid shortens only long intervals", (t) => {
   const { mock } = t.mock.method(Date, "now");
-  for (const [wallMs, intervalMs, wantMs] of [[100, 3000, 2900], [0, 3000, 3000], [249, 3000, 3000], [100, 990, 990], [-5100, 1000, 1000], [NaN, 1000, 1000]]) {
+  for (const [wallMs, intervalMs, wantMs] of [[150, 3000, 2950], [0, 3000, 3000], [99, 3000, 3000], [50, 990, 990], [-5150, 1000, 1000], [NaN, 1000, 1000]]) {
     mock.mockImplementation(() => wallMs);
     assert.equal(onGrid(intervalMs), wantMs);
   }
@@ -44,7 +44,7 @@ test("the grid shortens only long intervals", (t) => {
 simulated("the last slice and one without KEEP are whole", async (client, server) => {
   server.on("LOCK", null);
   for (const [timeoutMs, want] of [[2000, "2000"], [4000, "3000"]]) {
-    await sleep(100);
+    await sleep(30);
     server.calls = [];
     await assert.rejects(client.mutex("a").acquire({ timeoutMs }), LockHeldError);
     assert.equal(server.received("LOCK").find((command) => !command.includes("KEEP"))[5], want);
@@ -60,7 +60,7 @@ simulated("an idle minute", async (_, server) => {
       for (const [name] of server.calls.flatMap(({ commands }) => commands)) counts[name] = (counts[name] ?? 0) + 1;
       assert.deepEqual(counts, { LEASE: 24, KWATCH: 20, ...own });
       assert.equal([...server.connections].filter(({ closed }) => !closed).length, 3);
-      assert(server.calls.every(({ at }) => (at + 1) % 250 < 5));
+      assert(server.calls.every(({ at, commands }) => (at + 1) % (commands[0][0] === "LEASE" ? 200 : 100) < 5));
     });
     assert.equal(opened, 0);
   }

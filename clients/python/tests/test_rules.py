@@ -1385,7 +1385,7 @@ async def instance(server: Server, role: str = "candidate", phase: float = 0) ->
     server.on("HELLO", FAST_HELLO)
     server.on("KGET", PUBLISHED)
     server.on("LOCK", Server.TOKEN if role == "leader" else None)
-    await asyncio.sleep(1.1 - time.monotonic() % 1)
+    await asyncio.sleep(1.15 - time.monotonic() % 1)
     async with Client(["first:1", "second:1", "third:1"]) as client:
         lease = await client.lease()
         work = [anext(client.watch(prefix)) for prefix in "abc"]
@@ -1405,7 +1405,7 @@ async def instance(server: Server, role: str = "candidate", phase: float = 0) ->
 
 class Fleets(unittest.TestCase):
     def test_the_grid_shortens_only_long_intervals(self) -> None:
-        for wall_ms, interval, want in ((100, 3, 2.9), (0, 3, 3), (249, 3, 3), (100, 0.99, 0.99), (-150, 1, 0.9)):
+        for wall_ms, interval, want in ((150, 3, 2.95), (0, 3, 3), (99, 3, 3), (50, 0.99, 0.99), (-150, 1, 0.95)):
             with mock.patch("kahuna._grid.time_ns", return_value=wall_ms * 10**6):
                 self.assertEqual(on_grid(interval), want)
 
@@ -1413,7 +1413,7 @@ class Fleets(unittest.TestCase):
     async def test_the_last_slice_and_one_without_keep_are_whole(self, client: Client, server: Server) -> None:
         server.on("LOCK", None)
         for timeout, want in ((2, 2000), (4, 3000)):
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(0.03)
             server.calls.clear()
             with self.assertRaises(kahuna.LockHeldError):
                 await client.mutex("a").acquire(timeout)
@@ -1431,7 +1431,8 @@ class Fleets(unittest.TestCase):
                 self.assertEqual(counts, {"LEASE": 24, "KWATCH": 20, **own})
                 self.assertEqual(set(server.connections), known)
                 self.assertLessEqual(sum(connection.open for connection in known), 4)
-                self.assertLess(max((call.at + 0.001) % 0.25 for call in server.calls), 0.005)
+                for call in server.calls:
+                    self.assertLess((call.at + 0.001) % (0.2 if call.commands[0][0] == "LEASE" else 0.1), 0.005)
 
     @simulated
     async def test_the_connections_to_a_slow_cluster(self, _: Client, server: Server) -> None:

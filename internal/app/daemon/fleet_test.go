@@ -148,7 +148,7 @@ func TestFleetCosts(t *testing.T) {
 				f.running.Go(func() { f.runInstance(ctx, spread) })
 				time.Sleep(7 * time.Millisecond)
 			}
-			time.Sleep(20*time.Second + 100*time.Millisecond)
+			time.Sleep(20*time.Second + 30*time.Millisecond)
 			if open := f.open.Load(); open > 4*fleetSize {
 				s.t.Errorf("%d instances have %d connections, want at most four each", fleetSize, open)
 			}

@@ -11,7 +11,7 @@ from typing import Any
 
 from . import _clock
 from ._connection import TOO_MANY_CLIENTS, Commands
-from ._grid import on_grid
+from ._grid import RENEWAL_STEP_MS, on_grid
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
 from ._request import Command, Dialogue, Effect, Request, advance, encode, is_transient, wants_new_connection
@@ -71,7 +71,7 @@ class Renewal:
         self.unsent = False
         self.fresh = False
         self.batch_max = _BATCH_MAX
-        self.due = sent + on_grid(self.interval, _clock.now() - sent)
+        self.due = sent + on_grid(self.interval, _clock.now() - sent, RENEWAL_STEP_MS)
 
     def succeed_late(self, sent: float) -> None:
         """Record a late reply. A repetition that is in flight plans the next renewal when it ends."""
