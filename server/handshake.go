@@ -35,8 +35,13 @@ type handshakeConn struct {
 	gate *cpugate.Gate
 	turn cpugate.Turn
 	// answered is set by the first write. From then on, a client may send its commands and close its sending half.
-	answered bool
+	answered   bool
+	firstTurns int
 }
+
+// firstTurnsMax is how many turns an answered handshake takes ahead of the new ones. A crowd of clients would otherwise
+// all get their first step, and time out before their second.
+const firstTurnsMax = 8
 
 // NetConn returns the underlying connection.
 func (c *handshakeConn) NetConn() net.Conn { return c.Conn }
@@ -50,7 +55,12 @@ func (c *handshakeConn) Read(p []byte) (int, error) {
 	if err != nil {
 		return n, err
 	}
-	c.turn, err = c.gate.Enter(c.ctx, 0)
+	if c.answered && c.firstTurns < firstTurnsMax {
+		c.firstTurns++
+		c.turn, err = c.gate.EnterFirst(c.ctx)
+	} else {
+		c.turn, err = c.gate.Enter(c.ctx, 0)
+	}
 	if err != nil {
 		return 0, err
 	}

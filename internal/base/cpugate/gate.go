@@ -103,6 +103,14 @@ func (g *Gate) TryEnter(ctx context.Context) (_ Turn, ok bool) {
 // Enter waits for a turn for the context's client. If limit is positive, it returns ErrBusy after
 // that time. Its other errors are ErrGone and that of ctx.
 func (g *Gate) Enter(ctx context.Context, limit time.Duration) (Turn, error) {
+	return g.enter(ctx, limit, false)
+}
+
+// EnterFirst is Enter without a limit, ahead of the user's other clients. It is for the last short step of work that
+// is wasted if that step comes late.
+func (g *Gate) EnterFirst(ctx context.Context) (Turn, error) { return g.enter(ctx, 0, true) }
+
+func (g *Gate) enter(ctx context.Context, limit time.Duration, first bool) (Turn, error) {
 	if err := ClientOf(ctx).Check(); err != nil {
 		return Turn{}, err
 	}
@@ -113,6 +121,10 @@ func (g *Gate) Enter(ctx context.Context, limit time.Duration) (Turn, error) {
 	name := c.User()
 	g.mu.Lock()
 	w := g.enqueue(c, name)
+	if first {
+		w.used = -1
+		w.user.waiting.reorder(w)
+	}
 	g.dispatch()
 	g.mu.Unlock()
 	return g.await(ctx, w, limit)
