@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -46,7 +48,7 @@ func (f *fake) delayAll(d time.Duration, prefixes ...string) {
 }
 
 func TestSlowServerKeepsItsConnection(t *testing.T) {
-	for _, holds := range []int{1, uncheckedMax + 1} {
+	for _, holds := range []int{1, 5} {
 		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
 			hold := mustLock(t, p)
 			for i := 1; i < holds; i++ {
@@ -110,6 +112,91 @@ func TestSlowServerThenSilentConnection(t *testing.T) {
 			}
 			if took := time.Since(due); took.Truncate(250*time.Millisecond) != want {
 				t.Errorf("the renewal took %v, want %v", took, want)
+			}
+		})
+	}
+}
+
+// kahuna lock has only 4 s for a renewal of 15 s, so one pause of a node must not lengthen the next attempt.
+func TestOneLateReplyKeepsTheTimeout(t *testing.T) {
+	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+		hold := mustLock(t, p)
+		f.delayAll(2600*time.Millisecond, "LOCKEXTEND")
+		time.Sleep(9 * time.Second)
+		f.delayAll(0)
+		n.forget()
+		time.Sleep(4 * time.Second)
+		if left := time.Until(hold.Expiry()); left < 14*time.Second {
+			t.Errorf("3s after the renewal was due, the hold lasts %v", left)
+		}
+	})
+}
+
+func TestSlowServerIsLeftAfterAFailure(t *testing.T) {
+	routed(t, []string{"n0", "n1"}, func(t *testing.T, c fakeCluster, p *Pool) {
+		freeze := freezer(p, "n0")
+		hold := mustLock(t, p)
+		c["n1"].take("x", hold.Owner(), time.Hour)
+		c["n0"].delayAll(3*time.Second, "LOCKEXTEND")
+		c["n1"].delayAll(3*time.Second, "TIMESTAMP")
+		time.Sleep(19 * time.Second)
+		freeze()
+		c["n1"].delayAll(0)
+		time.Sleep(time.Minute)
+		if err := context.Cause(hold.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The late replies of earlier commands must not count for a renewal that was never sent.
+func TestUnsentExchangeAwaitsNoLateReply(t *testing.T) {
+	c := &conn{unread: 1, onLate: func(int, []Reply) {}}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := c.stream(ctx, nil); err == nil || c.onLate != nil {
+		t.Errorf("the handler is still set after %v", err)
+	}
+}
+
+func TestRenewalsShowThatTheServerResponds(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		if _, err := p.Mutex("x", 9*time.Second).Lock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		before := len(f.called("PING"))
+		_, stop := p.monitorSlice(t.Context(), 0, writePatience)
+		defer stop()
+		time.Sleep(20 * time.Second)
+		if pings := len(f.called("PING")) - before; pings > 0 {
+			t.Errorf("the pool sent %d PINGs", pings)
+		}
+	})
+}
+
+func TestRenewalWaitsForASlowHandshake(t *testing.T) {
+	for name, delays := range map[string]map[string]time.Duration{
+		"busy nodes":    {"a": 1500 * time.Millisecond, "b": 1500 * time.Millisecond, "c": 1500 * time.Millisecond},
+		"a frozen node": {"a": time.Hour},
+	} {
+		bubble(t, func(t *testing.T, f *fake) {
+			var impaired atomic.Bool
+			o := f.options()
+			o.Addrs = []string{"a", "b", "c"}
+			o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if impaired.Load() && !sleep(ctx, delays[addr]) {
+					return nil, ctx.Err()
+				}
+				return f.options().Dial(ctx, network, addr)
+			}
+			p := NewPool(o)
+			defer p.Close()
+			hold := mustLock(t, p)
+			p.take(p.reserved, 0).Close()
+			impaired.Store(true)
+			time.Sleep(7500 * time.Millisecond)
+			if time.Until(hold.Expiry()) < 10*time.Second {
+				t.Errorf("with %s, the first attempt of the renewal has failed", name)
 			}
 		})
 	}

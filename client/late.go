@@ -8,8 +8,31 @@ import (
 
 // A renewal that times out is repeated on a new connection, because its server may be frozen. If the cluster is only
 // slow, that adds to its work and times out too. So the pool goes on reading the overdue connection. A late reply there
-// renews like any other, and shows that the server is slow and not silent. The renewer then stays on that connection
-// with twice the timeout, until an attempt is fast again or fails.
+// renews like any other.
+
+// slowness is the evidence that the cluster is slow. Once it is confirmed, the renewer stays on the connection that has
+// replied late, with twice the timeout. One late reply is not enough: a node that has paused may fail next, and the
+// renewal then needs its time for another node.
+type slowness struct {
+	late           bool // the server at addr has replied late
+	addr           int
+	slowRepetition bool // another connection was slow too
+}
+
+func (s *slowness) confirmed() bool { return s.late && s.slowRepetition }
+
+// record notes how long an attempt took. The slowness ends with a fast success, or if twice the timeout was not enough.
+func (s *slowness) record(plan batchPlan, took time.Duration, failed bool) {
+	fast := took < plan.timeout/2
+	switch {
+	case fast && !failed:
+		*s = slowness{}
+	case failed && plan.slow:
+		s.late = false
+	case !fast && plan.failures > 0:
+		s.slowRepetition = true
+	}
+}
 
 // lateHandler takes the replies that an overdue connection to the address with an index still owed.
 type lateHandler func(addr int, replies []Reply)
@@ -51,7 +74,7 @@ func (r *renewer) lateHandler(batch []*schedule, began time.Time) lateHandler {
 	return func(addr int, replies []Reply) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.slow, r.slowAddr = len(r.schedules) > 0, addr
+		r.slowness.late, r.slowness.addr = len(r.schedules) > 0, addr
 		for _, s := range slices.Backward(batch) { // The first replies may have come in time.
 			first := len(replies) - len(s.commands(true))
 			if first < 0 {

@@ -2,12 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"time"
 )
-
-// uncheckedMax is the size of a batch that is cheaper to split after a failure than to precede with a PING each time.
-const uncheckedMax = 4
 
 // batchPlan says how one attempt at a batch is made.
 type batchPlan struct {
@@ -15,14 +14,15 @@ type batchPlan struct {
 	timeout    time.Duration // doubled if unanswered or slow is set
 	failures   int
 	unanswered bool // the last attempt got no reply
+	timedOut   bool // it has used all its time to wait for one
 	fresh      bool // see wantsNewConnection
-	slow       bool // the server has replied late, so it needs no precheck and no new connection
+	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
 }
 
 // batchResult is the outcome of one attempt at a batch.
 type batchResult struct {
 	began time.Time
-	// dispatched is set if the renewals were sent, so that one of their partitions may be at fault.
+	// dispatched is set if the server has received the renewals, so that one of their partitions may be at fault.
 	dispatched bool
 	errs       []error // for each renewal
 }
@@ -34,10 +34,11 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 	for _, s := range batch {
 		plan.timeout = min(plan.timeout, s.timeout())
 		plan.unanswered = plan.unanswered || broken(s.err)
+		plan.timedOut = plan.timedOut || broken(s.err) && isTimeout(s.err)
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
-	if r.slow && !batch[0].check {
-		return batchPlan{addr: r.slowAddr, timeout: plan.timeout, slow: true}
+	if r.slowness.confirmed() && !batch[0].check {
+		return batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true}
 	}
 	return plan
 }
@@ -78,6 +79,10 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 	return result
 }
 
+func isTimeout(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+}
+
 // transientError returns the first error that another attempt may avoid, or nil.
 func transientError(errs []error) error {
 	for _, err := range errs {
@@ -96,7 +101,14 @@ func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan ba
 	}
 	ctx, cancel := context.WithTimeout(ctx, plan.timeout)
 	defer cancel()
-	if err := c.connect(ctx); err != nil {
+	// connect divides a deadline among the addresses, but after the failure of a node, the others complete no handshake in
+	// such a fraction. So only a renewal that has already lost an attempt's time passes its deadline on.
+	dialing := ctx
+	if !plan.timedOut && c.conn == nil {
+		dialing, cancel = within(context.WithoutCancel(ctx), ctx)
+		defer cancel()
+	}
+	if err := c.connect(dialing); err != nil {
 		return err
 	}
 	c.conn.onLate = r.lateHandler(nil, time.Time{})
@@ -104,7 +116,7 @@ func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan ba
 	switch {
 	case plan.unanswered:
 		_, err = c.Do(ctx, "TIMESTAMP")
-	case renewals > uncheckedMax && !c.conn.trusted():
+	case renewals > 1 && !c.conn.trusted():
 		err = c.ping(ctx)
 	}
 	if Unchanged(err) || Uncertain(err) {

@@ -38,8 +38,7 @@ type renewer struct {
 	suspended time.Duration // the length of the suspends that the schedules know of
 	parts     [][]*schedule // those that wait for a sender, the most urgent first
 	senders   int           // goroutines that send parts
-	slow      bool          // the server at slowAddr has replied late; see late.go
-	slowAddr  int
+	slowness  slowness
 }
 
 // schedule is the state of one renewal that the renewer repeats. Its times are those of the pool's clock.
@@ -75,7 +74,7 @@ func (r *renewer) remove(s *schedule) {
 	delete(r.schedules, s)
 	if len(r.schedules) == 0 {
 		r.timer.Stop()
-		r.wakes, r.slow = time.Time{}, false
+		r.wakes, r.slowness = time.Time{}, slowness{}
 	}
 }
 
@@ -234,11 +233,7 @@ func (r *renewer) send(batch []*schedule) {
 	result := r.attempt(batch, plan)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	failed := transientError(result.errs) != nil
-	fast := !failed && r.pool.clock.now().Sub(result.began) < plan.timeout/2
-	if fast || failed && plan.slow {
-		r.slow = false
-	}
+	r.slowness.record(plan, r.pool.clock.now().Sub(result.began), transientError(result.errs) != nil)
 	for i, s := range batch {
 		switch err := result.errs[i]; {
 		case s.ctx.Err() != nil:

@@ -82,12 +82,8 @@ export class Server {
    * @returns {boolean} whether a call finds an open connection
    */
   hasSpare(holder) {
-    return (holder && this.hasReserved) || this.#idle.some((connection) => !connection.closed);
-  }
-
-  /** @returns {boolean} */
-  get hasReserved() {
-    return this.#reserved.some((connection) => !connection.closed);
+    const open = (/** @type {Connection} */ connection) => !connection.closed;
+    return (holder && this.#reserved.some(open)) || this.#idle.some(open);
   }
 
   /**

@@ -67,8 +67,6 @@ export class Schedule {
   failures = 0;
   /** Whether an attempt since the last success may still take effect. */
   unanswered = false;
-  /** Whether the only attempt since the last success has found no working connection. */
-  unsent = false;
   /** Whether the next attempt opens a connection. */
   fresh = false;
   batchMax = BATCH_MAX;
@@ -118,7 +116,6 @@ export class Schedule {
     this.lifetime.deadline = lease ? Infinity : sent + ttlMs - Math.min(ttlMs / 10, 1000);
     this.failures = 0;
     this.unanswered = false;
-    this.unsent = false;
     this.fresh = false;
     this.batchMax = BATCH_MAX;
     this.due = sent + onGrid(this.intervalMs, now() - sent, RENEWAL_STEP_MS);
@@ -146,7 +143,6 @@ export class Schedule {
     this.lifetime.overdue = `${this.subject.what} could not be renewed in time: ${error.message}`;
     this.failures++;
     this.unanswered ||= request.unanswered;
-    this.unsent = this.failures === 1 && !request.dispatched;
     this.fresh = wantsNewConnection(error);
     if (request.dispatched) this.batchMax = Math.ceil(batchSize / PARTS);
     else if (error.message.includes(TOO_MANY_CLIENTS)) this.batchMax = BATCH_MAX; // there are no connections for the parts
@@ -205,8 +201,8 @@ export class Check extends Schedule {
  * second is patient (see Request).
  *
  * If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
- * reading the overdue connection, where a late reply renews like any other. It then stays on that
- * connection with twice the timeout, until an attempt is fast again or fails.
+ * reading the overdue connection, where a late reply renews like any other. If a repetition was slow too,
+ * it stays on that connection with twice the timeout, until an attempt is fast again or fails.
  */
 export class Renewer {
   #pool;
@@ -223,6 +219,8 @@ export class Renewer {
    * @type {number | undefined}
    */
   #slow;
+  /** Whether another connection was slow too. */
+  #slowRepetition = false;
   /** When the alarm rings. */
   #planned = Infinity;
   #cancelAlarm = () => {};
@@ -247,6 +245,7 @@ export class Renewer {
       if (this.#schedules.size > 0) return;
       this.#cancelAlarm(); // it would keep the process alive
       this.#slow = undefined;
+      this.#slowRepetition = false;
       this.#planned = Infinity;
     });
   }
@@ -305,34 +304,31 @@ export class Renewer {
    * @returns {Request}
    */
   #request(batch) {
-    const slow = this.#slow !== undefined;
+    const slow = this.#slow !== undefined && this.#slowRepetition;
     const request = batch[0].request(this.#pool, !slow && batch.some((schedule) => schedule.unanswered));
     request.fresh = !slow && batch.some((schedule) => schedule.fresh);
     request.slow = slow;
-    request.index = this.#slow ?? request.index;
-    if (slow || batch[0] instanceof Check) return request;
-    // Another request may have moved the pool away from the reserved connection. A slow cluster accepts no new one in time.
-    const reserved = this.#pool.servers.findIndex((server) => server.hasReserved);
-    if (reserved >= 0 && batch.every((schedule) => schedule.unsent)) {
-      request.index = reserved;
-      request.fresh = false;
-    }
+    if (slow) request.index = this.#slow ?? request.index;
     return request;
   }
 
   /**
-   * Records after an attempt whether its server is still slow.
+   * Records after an attempt whether the cluster is slow.
    * @param {Request} request
+   * @param {boolean} fast
    * @param {boolean} failed
-   * @param {number} timeoutMs the normal time for the attempt
+   * @param {boolean} repeats
    * @returns {void}
    */
-  #recordSpeed(request, failed, timeoutMs) {
-    if (this.#slow === undefined) return;
-    const fast = !failed && now() - request.sent < timeoutMs / 2;
-    if (fast || (failed && request.slow)) {
+  #recordSpeed(request, fast, failed, repeats) {
+    if (fast && !failed) {
+      if (request.slow) this.#pool.current = request.index; // the repetitions have moved the pool away from the reserved connection
       this.#slow = undefined;
-      if (fast) this.#pool.current = request.index; // the repetitions have moved the pool away from the reserved connection
+      this.#slowRepetition = false;
+    } else if (failed && request.slow) {
+      this.#slow = undefined;
+    } else if (repeats && !fast) {
+      this.#slowRepetition = true;
     }
   }
 
@@ -369,6 +365,7 @@ export class Renewer {
     const request = this.#request(batch);
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     const checks = batch[0] instanceof Check;
+    const repeats = batch[0].failures > 0;
     const limitMs = request.slow ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
@@ -377,9 +374,10 @@ export class Renewer {
     });
     while (steps.length > 0 && !signal.aborted) {
       const commands = steps.map(({ command }) => [...command.args, ...request.supported(command.args[0], command.newOptions)]);
+      const began = now();
       const replies = await request.attempt(commands, "idempotent", limitMs, signal, { urgent: true });
       const failed = replies.some(isTransient);
-      this.#recordSpeed(request, failed, timeoutMs);
+      this.#recordSpeed(request, now() - began < timeoutMs / 2, failed, repeats);
       if (!checks) void this.#readLate(request, steps.map(({ schedule }) => schedule));
       if (failed) request.failOver();
       steps = steps.flatMap((step, i) => {

@@ -28,8 +28,6 @@ export const WATCH_SLACK_MAX_MS = 24_000;
 const MS_PER_BYTE = 8000 / 2 ** 20;
 /** How long after its last reply a connection is used without a PING first. */
 const IDLE_TRUSTED_MS = 500;
-/** A batch of this size is cheaper to split after a failure than to precede with a PING each time. */
-const UNCHECKED_MAX = 4;
 /** How long an option is left out after a server has refused it. */
 const UNSUPPORTED_RECHECK_MS = 60_000;
 export const PAUSE_FIRST_MS = 20;
@@ -407,9 +405,9 @@ export class Request {
       const probeMs = Math.min(timeoutMs, this.#pool.probeTimeoutMs);
       connection = await server.take(this.#holder, probeMs, signal, urgent, this.fresh);
       // PING detects a dead connection or a frozen server before a write is sent to it, whose outcome
-      // would be unknown. A few renewals or checks have nothing to gain from that.
+      // would be unknown. A single renewal or check has nothing to gain from that.
       const renews = urgent || (this.#holder && patience === undefined);
-      const unchecked = this.slow || (renews && commands.length <= UNCHECKED_MAX);
+      const unchecked = this.slow || (renews && commands.length === 1);
       const trustedMs = unchecked ? Infinity : IDLE_TRUSTED_MS;
       if (this.#patient) {
         await awaitMajority(connection, timeoutMs, signal);

@@ -58,7 +58,7 @@ simulated("an idle minute", async (_, server) => {
       await sleep(60_000);
       const counts = {};
       for (const [name] of server.calls.flatMap(({ commands }) => commands)) counts[name] = (counts[name] ?? 0) + 1;
-      assert.deepEqual(counts, { LEASE: 24, KWATCH: 20, ...own });
+      assert.deepEqual(counts, { LEASE: 24, PING: 12, KWATCH: 20, ...own });
       assert.equal([...server.connections].filter(({ closed }) => !closed).length, 3);
       assert(server.calls.every(({ at, commands }) => (at + 1) % (commands[0][0] === "LEASE" ? 200 : 100) < 5));
     });
@@ -66,11 +66,11 @@ simulated("an idle minute", async (_, server) => {
   }
 });
 
-for (const [role, want] of Object.entries({ candidate: [0, 2, 15], waiter: [0, 2, 22], leader: [0, 15, 27] })) {
+for (const [role, want] of Object.entries({ candidate: [0, 1], waiter: [0, 1], leader: [0, 14] })) {
   simulated(`the connections of a ${role} to a slow cluster`, async (_, server, t) => {
     t.mock.method(Math, "random", () => 0.5); // the counts depend on the pauses
-    const most = [0, 0, 0];
-    for (const [i, lateMs] of [1500, 2700, 3500].entries()) {
+    const most = [0, 0];
+    for (const [i, lateMs] of [1500, 2700].entries()) {
       for (let phaseMs = 0; phaseMs < 15_000; phaseMs += 2000) {
         const opened = await runInstance(server, role, phaseMs, async () => {
           server.delayMs = lateMs;

@@ -57,7 +57,7 @@ class Loss(unittest.TestCase):
         for grant in (client.mutex("a", ttl=30).acquire, lambda: client.lease(30)):
             server.script, server.delay = lambda _: NotImplemented, 0
             held = await grant()
-            server.delay = 2
+            server.delay = 1.9  # below the timeout for a new connection
             await asyncio.sleep(13)
             sent = server.calls[-1].at
             server.script = lambda _: SILENCE
@@ -1428,7 +1428,7 @@ class Fleets(unittest.TestCase):
             async with instance(server, role) as known:
                 await asyncio.sleep(60)
                 counts = collections.Counter(command[0] for command in server.received(""))
-                self.assertEqual(counts, {"LEASE": 24, "KWATCH": 20, **own})
+                self.assertEqual(counts, {"LEASE": 24, "PING": 12, "KWATCH": 20, **own})
                 self.assertEqual(set(server.connections), known)
                 self.assertLessEqual(sum(connection.open for connection in known), 4)
                 for call in server.calls:
@@ -1437,8 +1437,8 @@ class Fleets(unittest.TestCase):
     @simulated
     async def test_the_connections_to_a_slow_cluster(self, _: Client, server: Server) -> None:
         self.enterContext(mock.patch("random.uniform", max))  # the counts depend on the pauses
-        for role, want in {"candidate": [0, 2, 14], "waiter": [0, 2, 19], "leader": [0, 15, 27]}.items():
-            opened = dict.fromkeys((1.5, 2.7, 3.5), 0)
+        for role, want in {"candidate": [0, 1], "waiter": [0, 1], "leader": [0, 14]}.items():
+            opened = dict.fromkeys((1.5, 2.7), 0)
             for late, phase in itertools.product(opened, range(0, 15, 2)):
                 async with instance(server, role, phase) as known:
                     for delay, duration in ((late, 30), (0.001, 15)):

@@ -153,13 +153,14 @@ func TestFleetCosts(t *testing.T) {
 				s.t.Errorf("%d instances have %d connections, want at most four each", fleetSize, open)
 			}
 			// The fractions are the checks of the election's leader.
-			limits := map[string]float64{"LEASE": 12, "KWATCH": 10, "LOCK": 10, "KGET": 0.5, "LOCKINFO": 0.1, "dial": 0.05}
+			limits := map[string]float64{"LEASE": 12, "PING": 6, "KWATCH": 10, "LOCK": 10, "KGET": 0.5, "LOCKINFO": 0.1, "dial": 0.05}
 			f.costs(0, limits)
-			if !spread { // A pool with routes suspects its leader once.
-				maps.Copy(limits, map[string]float64{"dial": 2.1, "CLIENT": 1.1, "CLUSTER": 2.1, "PING": 3})
+			maps.Copy(limits, map[string]float64{"dial": 2.3, "TIMESTAMP": 2.3}) // Each lease tries another node once.
+			if !spread {                                                         // A pool with routes also suspects its leader once.
+				maps.Copy(limits, map[string]float64{"dial": 4.3, "CLIENT": 1.1, "CLUSTER": 2.1})
 			}
 			f.costs(1500*time.Millisecond, limits)
-			maps.Copy(limits, map[string]float64{"dial": 2.3, "TIMESTAMP": 2.3}) // Each lease tries another node once.
+			limits["dial"] = 2
 			f.costs(3*time.Second, limits)
 			f.lateness.Store(int64(10 * time.Second))
 			time.Sleep(client.TTLDefault)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _clock
-from ._connection import TOO_MANY_CLIENTS, Commands
+from ._connection import TOO_MANY_CLIENTS
 from ._grid import RENEWAL_STEP_MS, on_grid
 from ._lifetime import Lifetime
 from ._pool import CALL_TIMEOUT, PROBE_TIMEOUT, Pool
@@ -51,7 +51,6 @@ class Renewal:
         self.due = math.inf  # infinite while it is in a batch
         self.failures = 0  # since the last success
         self.unanswered = False  # whether an attempt since then may still take effect
-        self.unsent = False  # whether the only attempt since then has found no working connection
         self.fresh = False  # whether the next attempt opens a connection
         self.batch_max = _BATCH_MAX
 
@@ -68,7 +67,6 @@ class Renewal:
         self.lifetime.deadline = self._deadline()
         self.failures = 0
         self.unanswered = False
-        self.unsent = False
         self.fresh = False
         self.batch_max = _BATCH_MAX
         self.due = sent + on_grid(self.interval, _clock.now() - sent, RENEWAL_STEP_MS)
@@ -86,7 +84,6 @@ class Renewal:
         self.lifetime.overdue = f"{self.what} could not be renewed in time: {error}"
         self.failures += 1
         self.unanswered = self.unanswered or request.unanswered
-        self.unsent = self.failures == 1 and not request.dispatched
         self.fresh = wants_new_connection(error)
         if request.dispatched:
             self.batch_max = math.ceil(batch_size / _PARTS)
@@ -139,8 +136,8 @@ class Renewer:
     the second is patient (see Request).
 
     If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
-    reading the overdue connection, where a late reply renews like any other. It then stays on that
-    connection with twice the timeout, until an attempt is fast again or fails.
+    reading the overdue connection, where a late reply renews like any other. If a repetition was slow too,
+    it stays on that connection with twice the timeout, until an attempt is fast again or fails.
 
     One thread or task plans the batches and ends what is overdue. Senders exist only while there
     are batches. The planner waits for a server only if no thread can start for a sender.
@@ -154,6 +151,7 @@ class Renewer:
         self._parts: list[list[Renewal]] = []  # those that wait for a sender; the last is sent first
         self._senders = 0  # the number that send parts
         self._slow: int | None = None  # the index of the server that has replied late
+        self._slow_repetition = False  # whether another connection was slow too
         self._planning = False
         self._planned = -math.inf  # when the planner wakes next
         self._wake = pool.runtime.event()
@@ -173,6 +171,7 @@ class Renewer:
             self._renewals.discard(renewal)
             if not self._renewals:
                 self._slow = None
+                self._slow_repetition = False
                 self._wake.set()
 
     def _reschedule(self, renewal: Renewal) -> None:
@@ -253,32 +252,26 @@ class Renewer:
             raise
 
     def _request(self, batch: list[Renewal]) -> Request:
-        if (slow := self._slow) is not None:
+        if (slow := self._slow) is not None and self._slow_repetition:
             request = batch[0].request(self._pool, self.lifetime, patient=False)
             request.slow = True
             request.index = slow
             return request
         request = batch[0].request(self._pool, self.lifetime, patient=any(r.unanswered for r in batch))
         request.fresh = any(renewal.fresh for renewal in batch)
-        # Another request may have moved the pool away from the reserved link.
-        # A slow cluster accepts no new one in time.
-        reserved = [index for index, server in enumerate(self._pool.servers) if server.reserved]
-        if reserved and request.holder and all(renewal.unsent for renewal in batch):
-            request.index = reserved[0]
-            request.fresh = False
         return request
 
-    async def _attempt(self, request: Request, commands: Commands, timeout: float, timeout_max: float) -> list[Any]:
-        """Send the commands of a batch, and record whether their server is still slow."""
-        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow else timeout
-        replies = await request.attempt(commands, Effect.IDEMPOTENT, min(limit, timeout_max), urgent=True)
-        failed = any(map(is_transient, replies))
-        fast = not failed and _clock.now() - request.sent < timeout / 2
-        if self._slow is not None and (fast or (failed and request.slow)):
-            self._slow = None
-            if fast:  # the repetitions have moved the pool away from the reserved connection
+    def _record_speed(self, request: Request, fast: bool, failed: bool, repeats: bool) -> None:
+        """Record after an attempt whether the cluster is slow."""
+        if fast and not failed:
+            if request.slow:  # the repetitions have moved the pool away from the reserved connection
                 self._pool.current = request.index
-        return replies
+            self._slow = None
+            self._slow_repetition = False
+        elif failed and request.slow:
+            self._slow = None
+        elif repeats and not fast:
+            self._slow_repetition = True
 
     async def _read_late(self, index: int, owed: list[Any], batch: list[Renewal], sent: float) -> None:
         """Apply the late replies to a batch. The batch is empty if the check of its connection was overdue."""
@@ -303,11 +296,15 @@ class Renewer:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
         request = self._request(batch)
         timeout = min(renewal.timeout for renewal in batch)
+        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow else timeout
+        repeats = batch[0].failures > 0
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
         while commands and self.lifetime.error() is None:
             encoded = [[*map(encode, c.args), *request.supported(c.args[0], c.new_options)] for c in commands.values()]
-            replies = await self._attempt(request, encoded, timeout, timeout_max)
+            began = _clock.now()
+            replies = await request.attempt(encoded, Effect.IDEMPOTENT, min(limit, timeout_max), urgent=True)
+            self._record_speed(request, _clock.now() - began < timeout / 2, any(map(is_transient, replies)), repeats)
             if request.owed is not None and not isinstance(batch[0], Check):
                 late = list(commands) if request.dispatched else []
                 self._pool.runtime.spawn(

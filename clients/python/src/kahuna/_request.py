@@ -38,7 +38,6 @@ WATCH_SLACK_MAX = 24.0
 _TIMEOUT_SLACK = 1.0  # for the reply that reports the timeout of a transaction
 _SECONDS_PER_BYTE = 8 / (1 << 20)  # the additional time that a server gives a large request
 _IDLE_TRUSTED = 0.5  # how long after its last reply a connection is used without a PING first
-_UNCHECKED_MAX = 4  # a batch of this size is cheaper to split after a failure than to precede with a PING each time
 _PAUSE_FIRST = 0.02
 _PAUSE_MAX = 1.0
 
@@ -398,9 +397,9 @@ class Request:
         replies: list[Any] = []
         failure = link = None
         # PING detects a dead connection or a frozen server before a write is sent to it, whose
-        # outcome would be unknown. A few renewals or checks have nothing to gain from that.
+        # outcome would be unknown. A single renewal or check has nothing to gain from that.
         renews = urgent or (self.holder and patience is None)
-        unchecked = self.slow or (renews and len(commands) <= _UNCHECKED_MAX)
+        unchecked = self.slow or (renews and len(commands) == 1)
         trusted = math.inf if unchecked else _IDLE_TRUSTED
         try:
             link = await self.pool.take(server, self.holder, timeout, urgent=urgent, fresh=self.fresh)
