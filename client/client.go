@@ -223,7 +223,7 @@ func (c *Client) dial(ctx context.Context) error {
 		failed = append(failed, err)
 		// A later target that has had only the rest of the time stays first for the next attempt.
 		ended := endOf(ctx) != nil
-		if !ended || i == 0 && !cancelled(ctx) {
+		if !ended || i == 0 && !errors.Is(ctx.Err(), context.Canceled) {
 			r.demote(target)
 		}
 		if ended {
@@ -231,11 +231,6 @@ func (c *Client) dial(ctx context.Context) error {
 		}
 	}
 	return errors.Join(failed...)
-}
-
-// cancelled reports whether ctx has ended for another cause than a deadline.
-func cancelled(ctx context.Context) bool {
-	return ctx.Err() == context.Canceled && context.Cause(ctx) != context.DeadlineExceeded
 }
 
 func (c *Client) dialTarget(ctx context.Context, target string) error {

@@ -174,32 +174,29 @@ func TestRenewalsShowThatTheServerResponds(t *testing.T) {
 	})
 }
 
-func TestRenewalWaitsForASlowHandshake(t *testing.T) {
-	for name, delays := range map[string]map[string]time.Duration{
-		"busy nodes":    {"a": 1500 * time.Millisecond, "b": 1500 * time.Millisecond, "c": 1500 * time.Millisecond},
-		"a frozen node": {"a": time.Hour},
-	} {
-		bubble(t, func(t *testing.T, f *fake) {
-			var impaired atomic.Bool
-			o := f.options()
-			o.Addrs = []string{"a", "b", "c"}
-			o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if impaired.Load() && !sleep(ctx, delays[addr]) {
-					return nil, ctx.Err()
-				}
-				return f.options().Dial(ctx, network, addr)
+// A job with a long grace period has no time for the whole DialTimeout.
+func TestRenewalPassesAFrozenAddressQuickly(t *testing.T) {
+	bubble(t, func(t *testing.T, f *fake) {
+		var frozen atomic.Bool
+		o := f.options()
+		o.Addrs = []string{"a", "b", "c"}
+		o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if frozen.Load() && addr == "a" {
+				<-ctx.Done()
+				return nil, ctx.Err()
 			}
-			p := NewPool(o)
-			defer p.Close()
-			hold := mustLock(t, p)
-			p.take(p.reserved, 0).Close()
-			impaired.Store(true)
-			time.Sleep(7500 * time.Millisecond)
-			if time.Until(hold.Expiry()) < 10*time.Second {
-				t.Errorf("with %s, the first attempt of the renewal has failed", name)
-			}
-		})
-	}
+			return f.options().Dial(ctx, network, addr)
+		}
+		p := NewPool(o)
+		defer p.Close()
+		hold := mustLock(t, p)
+		p.take(p.reserved, 0).Close()
+		frozen.Store(true)
+		time.Sleep(6 * time.Second)
+		if time.Until(hold.Expiry()) < 10*time.Second {
+			t.Error("the renewal has spent over a second at the frozen address")
+		}
+	})
 }
 
 func TestIdlePoolChecksOnlyASilentLeader(t *testing.T) {

@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"os"
 	"slices"
 	"time"
 )
@@ -14,7 +12,6 @@ type batchPlan struct {
 	timeout    time.Duration // doubled if unanswered or slow is set
 	failures   int
 	unanswered bool // the last attempt got no reply
-	timedOut   bool // it has used all its time to wait for one
 	fresh      bool // see wantsNewConnection
 	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
 }
@@ -34,7 +31,6 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 	for _, s := range batch {
 		plan.timeout = min(plan.timeout, s.timeout())
 		plan.unanswered = plan.unanswered || broken(s.err)
-		plan.timedOut = plan.timedOut || broken(s.err) && isTimeout(s.err)
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
 	if r.slowness.confirmed() && !batch[0].check {
@@ -79,10 +75,6 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 	return result
 }
 
-func isTimeout(err error) bool {
-	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
-}
-
 // transientError returns the first error that another attempt may avoid, or nil.
 func transientError(errs []error) error {
 	for _, err := range errs {
@@ -101,14 +93,7 @@ func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan ba
 	}
 	ctx, cancel := context.WithTimeout(ctx, plan.timeout)
 	defer cancel()
-	// connect divides a deadline among the addresses, but after the failure of a node, the others complete no handshake in
-	// such a fraction. So only a renewal that has already lost an attempt's time passes its deadline on.
-	dialing := ctx
-	if !plan.timedOut && c.conn == nil {
-		dialing, cancel = within(context.WithoutCancel(ctx), ctx)
-		defer cancel()
-	}
-	if err := c.connect(dialing); err != nil {
+	if err := c.connect(ctx); err != nil {
 		return err
 	}
 	c.conn.onLate = r.lateHandler(nil, time.Time{})
