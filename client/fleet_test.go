@@ -132,6 +132,22 @@ func TestOneLateReplyKeepsTheTimeout(t *testing.T) {
 	})
 }
 
+// A node without a majority answers late too, but a renewal must not stay there.
+func TestLateErrorIsNoSignOfSlowness(t *testing.T) {
+	for reply, want := range map[string]bool{"": true, "-CLUSTERDOWN no leader\r\n": false} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			mustLock(t, p)
+			f.intercept(func(string) string { f.stall(4 * time.Second); return reply })
+			time.Sleep(9500 * time.Millisecond)
+			p.renewer.mu.Lock()
+			defer p.renewer.mu.Unlock()
+			if got := p.renewer.slowness.late; got != want {
+				t.Errorf("the late reply %q counts as slowness: %v", reply, got)
+			}
+		})
+	}
+}
+
 func TestSlowServerIsLeftAfterAFailure(t *testing.T) {
 	routed(t, []string{"n0", "n1"}, func(t *testing.T, c fakeCluster, p *Pool) {
 		freeze := freezer(p, "n0")

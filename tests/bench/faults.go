@@ -78,7 +78,7 @@ func (r *fleetRun) prepareFault(ctx context.Context) (func(idle nodeRates) error
 		return func(nodeRates) error { return r.restartNodes(ctx) }, nil
 	}
 	groups, err := r.target.inst.CPUGroups()
-	return func(idle nodeRates) error { return r.halveCPU(ctx, groups, idle.cpu) }, err
+	return func(idle nodeRates) error { return r.limitCPU(ctx, groups, idle.cpu) }, err
 }
 
 func (r *fleetRun) killLeader(ctx context.Context) error {
@@ -116,10 +116,10 @@ func (r *fleetRun) restartNodes(ctx context.Context) error {
 	return nil
 }
 
-// halveCPU limits each node to half of its idle share of a core during faultTime.
-func (r *fleetRun) halveCPU(ctx context.Context, groups []*cgroup.Group, idle []float64) error {
+// limitCPU limits each node to --cpu-percent of its idle share of a core during faultTime.
+func (r *fleetRun) limitCPU(ctx context.Context, groups []*cgroup.Group, idle []float64) error {
 	for n, g := range groups {
-		if err := g.LimitCPU(idle[n] / 2); err != nil {
+		if err := g.LimitCPU(idle[n] * float64(r.options.cpuPercent) / 100); err != nil {
 			return fmt.Errorf("limit the CPU time of node %d: %w; use a kernel with CONFIG_CFS_BANDWIDTH", n, err)
 		}
 	}

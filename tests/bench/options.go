@@ -65,6 +65,7 @@ type options struct {
 	// The remaining options belong to the part "fleet".
 	instances  int
 	partitions int
+	cpuPercent int
 	spread     bool
 	tls        bool
 	faults     []string
@@ -125,6 +126,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the parts cloud and fleet")
 	fs.IntVar(&o.instances, "instances", 1000, "number of instances in the part fleet")
 	fs.IntVar(&o.partitions, "partitions", 1, "number of Kahuna's partitions in the part fleet")
+	fs.IntVar(&o.cpuPercent, "cpu-percent", 50, "the share of its idle CPU time that a node keeps in the fault cpu")
 	fs.BoolVar(&o.spread, "spread", false, "set the option Spread of Kahuna's clients in the part fleet")
 	fs.BoolVar(&o.tls, "tls", false, "make Kahuna require TLS and a password in the part fleet")
 	fs.StringVar(&raw.faults, "faults", "", "comma-separated faults of Kahuna in the part fleet: kill (of the leader), freeze (of the leader), "+
@@ -175,6 +177,8 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
 	case o.instances < 1 || o.instances > instancesMax:
 		return fmt.Errorf("--instances must be 1 to %d, got %d", instancesMax, o.instances)
+	case o.cpuPercent < 1:
+		return fmt.Errorf("--cpu-percent must be at least 1, got %d", o.cpuPercent)
 	case o.partitions < 1 || o.partitions > partitionsMax:
 		return fmt.Errorf("--partitions must be 1 to %d, got %d", partitionsMax, o.partitions)
 	case o.scaleNodes != 6 && o.scaleNodes != 9:
