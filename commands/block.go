@@ -128,6 +128,14 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 // active reports whether the session has a blocked command.
 func (sb *sessionBlock) active() bool { return sb.blocked.Load() != nil }
 
+// disconnect fails the blocked command, if there is one, so that finish closes the connection. It spares a connection
+// with bound leases.
+func (sb *sessionBlock) disconnect(why error) {
+	if b := sb.blocked.Load(); b != nil && !b.bindsLeases {
+		b.ctx.cancel(why)
+	}
+}
+
 // cancel ends the wait of the blocked command and reports whether there was one.
 func (sb *sessionBlock) cancel(why error) bool {
 	b := sb.blocked.Swap(nil)

@@ -38,9 +38,7 @@ func (h *Handler) SetCutOff(cutOff bool) {
 			continue
 		}
 		s.cutOff.due.Store(true)
-		if b := s.block.blocked.Load(); b != nil && !b.bindsLeases {
-			b.ctx.cancel(errCutOff)
-		}
+		s.block.disconnect(errCutOff)
 		if s.Conn.Wake != nil {
 			s.Conn.Wake()
 		}

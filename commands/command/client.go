@@ -137,6 +137,8 @@ type Conn struct {
 	CountBytes func(in, out *atomic.Int64)
 	// Reserved is nil unless the connection exceeds clients-max.
 	Reserved Reserved
+	// TLS is set if the connection uses TLS.
+	TLS bool
 	// CertificateUsers are the names in the client's verified certificate that may select its user.
 	CertificateUsers []string
 }

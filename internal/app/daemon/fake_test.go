@@ -26,6 +26,7 @@ type fakeNode struct {
 	collector  prometheus.Collector
 	closeError error
 	waited     atomic.Bool // AwaitSafeStop was called
+	uncrowded  atomic.Bool // DisconnectCrowd was called before DrainLeaders
 	handedOver atomic.Bool // while clients were still served
 	leftOver   atomic.Bool // after the clients were shut down
 }
@@ -75,6 +76,8 @@ func (n *fakeNode) AwaitSafeStop(ctx context.Context, report func(error)) error 
 	<-ctx.Done()
 	return ctx.Err()
 }
+
+func (n *fakeNode) DisconnectCrowd(context.Context) { n.uncrowded.Store(!n.handedOver.Load()) }
 
 func (n *fakeNode) IsMaster() bool { return false }
 

@@ -35,6 +35,8 @@ type runningNode interface {
 	// AwaitSafeStop blocks while the cluster cannot lose this node. It calls report with each new
 	// reason, and returns the last one if ctx ends first. Clients are still served.
 	AwaitSafeStop(ctx context.Context, report func(reason error)) error
+	// DisconnectCrowd moves a commands.Crowd to the other nodes, if there is one. Clients are still served.
+	DisconnectCrowd(ctx context.Context)
 	// DrainLeaders transfers this node's leaderships to other nodes until ctx ends. Clients are
 	// still served.
 	DrainLeaders(ctx context.Context)

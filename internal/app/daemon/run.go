@@ -260,6 +260,7 @@ func (r *running) untilStopped(ctx context.Context, n runningNode, started time.
 			waiting.Go(func() {
 				defer close(mayStop)
 				r.awaitSafeStop(waiting.Context(), n)
+				n.DisconnectCrowd(waiting.Context())
 			})
 		case <-mayStop:
 			return nil

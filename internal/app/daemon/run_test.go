@@ -338,5 +338,8 @@ func TestShutdownWaitIsOptionalAndBounded(t *testing.T) {
 		if err != nil || n.waited.Load() != (wait > 0) {
 			t.Errorf("with a limit of %v: waited: %v, error: %v", wait, n.waited.Load(), err)
 		}
+		if !n.uncrowded.Load() {
+			t.Error("the shutdown began without DisconnectCrowd")
+		}
 	}
 }

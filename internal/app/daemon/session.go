@@ -54,7 +54,7 @@ func (s sessions) Open(info server.ConnInfo) server.Session {
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
 		Kill: info.Kill, Wake: info.Wake, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
 		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
-		Truncated: info.Truncated, MoreInput: info.MoreInput, OnInput: info.OnInput, OutputLimit: info.OutputLimit,
+		Truncated: info.Truncated, MoreInput: info.MoreInput, OnInput: info.OnInput, OutputLimit: info.OutputLimit, TLS: info.TLS != nil,
 	}
 	if info.Reserved != nil {
 		conn.Reserved = info.Reserved

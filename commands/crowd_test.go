@@ -1,0 +1,46 @@
+package commands
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/commands/command"
+)
+
+func TestCrowdIsDisconnectedGradually(t *testing.T) {
+	const excess = 10
+	for limit, interval := range map[time.Duration]time.Duration{time.Second: 3 * time.Millisecond, 10 * time.Millisecond: time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newFixture(command.Limits{})
+			idle := r.blocking(0)
+			idle.s.Conn.TLS = true
+			idle.serve("LOCK a holder 60000")
+			var waiters []*blocking // The first has no TLS.
+			for i := range 1 + excess + handshakesAtOnce {
+				if i <= 1+handshakesAtOnce && len(r.Crowd()) > 0 {
+					t.Fatalf("%d waiters are a crowd", i)
+				}
+				b := r.blocking(int64(i + 1))
+				b.s.Conn.TLS = i > 0
+				b.serve("LOCK a waiter 60000 WAIT 30000")
+				defer b.disconnect()
+				waiters = append(waiters, b)
+			}
+			go r.Crowd().Disconnect(t.Context(), limit)
+			for step := 1; step <= 2*excess; step++ {
+				synctest.Wait()
+				for i, b := range waiters {
+					ended := !b.s.block.active()
+					if want := i > 0 && i <= min(step, excess); ended != want {
+						t.Fatalf("limit %v, step %d: waiter %d has ended: %v", limit, step, i, ended)
+					}
+					if ended && (!b.s.closing || b.sent != "") {
+						t.Fatalf("waiter %d got %q, want a closed connection", i, b.sent)
+					}
+				}
+				time.Sleep(interval)
+			}
+		})
+	}
+}
