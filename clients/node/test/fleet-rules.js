@@ -118,6 +118,17 @@ for (const [delayMs, timeoutMs] of [[1200, 2500], [1300, 5000]]) {
   });
 }
 
+simulated("one late reply keeps the timeout", async (client, server) => {
+  await client.lease();
+  server.delayMs = 2600;
+  await sleep(9000);
+  Object.assign(server, { calls: [], delayMs: 1 });
+  server.on("LEASE RENEW", SILENCE, 1);
+  await sleep(8000);
+  const [first, second] = server.calls.filter(({ commands }) => commands[0][0] === "LEASE");
+  assert(Math.abs(second.at - first.at - 2500 - 2500 / 16) < 10);
+});
+
 simulated("a waiter leaves a frozen server within 8 s", async (client, server) => {
   const lease = await client.lease({ ttlMs: 600_000 });
   await client.get("opens a connection");

@@ -1484,6 +1484,18 @@ class Fleets(unittest.TestCase):
                 self.assertAlmostEqual(server.calls[1].at - server.calls[0].at, timeout + 2.5 / 16, places=2)
 
     @simulated
+    async def test_one_late_reply_keeps_the_timeout(self, client: Client, server: Server) -> None:
+        async with client.lease():
+            server.delay = 2.6
+            await asyncio.sleep(9)
+            server.delay = 0
+            server.calls.clear()
+            server.on("LEASE RENEW", SILENCE, times=1)
+            await asyncio.sleep(8)
+            first, second = [call.at for call in server.calls if call.commands[0][0] == "LEASE"][:2]
+            self.assertAlmostEqual(second - first, 2.5 + 2.5 / 16, places=2)
+
+    @simulated
     async def test_a_waiter_leaves_a_frozen_server_within_8_s(self, client: Client, server: Server) -> None:
         lease = await client.lease(600)
         await client.get("opens a connection")
