@@ -95,7 +95,8 @@ scale:       the capacity of --scale-nodes nodes for SET, GET and locks, against
 sustained:   pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
              while the cluster collects those versions; other parts run in between
 cloud:       the latency of writes that arrive at random, on capped disks: the workloads disk-1 and disk-3 write large values
-             to 1 and 3 nodes, and zones also delays syncs and messages; needs Linux, root, loop devices and cgroups
+             to 1 and 3 nodes, log-1 and log-3 do so with a second volume for each system's log, and zones delays syncs
+             and messages; needs Linux, root, loop devices and cgroups
 fleet:       what --instances idle clients cost 3 nodes of Kahuna, etcd and ZooKeeper, and what they lose in --faults;
              its workloads are idle and the names of the faults; needs Linux`
 

@@ -160,14 +160,16 @@ func (o *options) cloudStages() (stages []stage) {
 		return []group{{report.Cloud, setup, systems, o.matching([]workload.Workload{w})}}
 	}
 	systems := o.included(system.Kahuna, system.Baseline, system.Etcd, system.ZooKeeper)
-	for _, name := range systems {
-		setup := report.Setup{Nodes: 1, Keys: workload.Keys, Rate: 200, ValueBytes: 20_000}
-		stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(workload.IDDiskOne, setup, name)})
+	addRow := func(id string, setup report.Setup) {
+		setup.Keys = workload.Keys
+		for _, name := range systems {
+			stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(id, setup, name)})
+		}
 	}
-	for _, name := range systems {
-		setup := report.Setup{Nodes: 3, Keys: workload.Keys, Rate: 400, ValueBytes: 8000}
-		stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(workload.IDDiskThree, setup, name)})
-	}
+	addRow(workload.IDDiskOne, report.Setup{Nodes: 1, Rate: 200, ValueBytes: 20_000})
+	addRow(workload.IDLogOne, report.Setup{Nodes: 1, Rate: 200, ValueBytes: 20_000, LogVolume: true})
+	addRow(workload.IDDiskThree, report.Setup{Nodes: 3, Rate: 400, ValueBytes: 8000})
+	addRow(workload.IDLogThree, report.Setup{Nodes: 3, Rate: 400, ValueBytes: 8000, LogVolume: true})
 	zones := report.Setup{Nodes: 3, Keys: 1000, Rate: 1000, ValueBytes: workload.ValueBytes,
 		RoundTrip: 700 * time.Microsecond, SyncDelay: 2 * time.Millisecond}
 	return append(stages, stage{rounds: 3, measure: 20 * time.Second, groups: newGroup(workload.IDZones, zones, systems...)})

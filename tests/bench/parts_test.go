@@ -59,6 +59,9 @@ func TestStages(t *testing.T) {
 			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [baseline] disk-1/50",
 			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [zookeeper] disk-1/50",
 			"3x5s; 3 nodes, 1 partition, 1,000 keys of 128 bytes, 0.7 ms round trip, 2 ms per sync: [kahuna baseline zookeeper] zones/50"},
+		"--parts cloud --systems kahuna --workloads log- --seconds 5": {
+			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes, a volume for the log: [kahuna] log-1/50",
+			"1x5s; 3 nodes, 1 partition, 10,000 keys of 8,000 bytes, a volume for the log: [kahuna] log-3/50"},
 		"--parts fleet --systems kahuna,etcd --instances 40 --partitions 6 --spread --faults kill": {
 			"3x15s; 3 nodes, 6 partitions, 40 instances, spread: [kahuna] idle/40",
 			"3x15s; 3 nodes, 6 partitions, 40 instances, spread: [etcd] idle/40",

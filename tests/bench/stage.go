@@ -167,6 +167,7 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	s.MemoryBytes = key.setup.MemoryBytes
 	s.SyncDelay = key.setup.SyncDelay
 	s.CappedDisks = key.setup.CappedDisks
+	s.LogVolume = key.setup.LogVolume
 	parent, err := os.MkdirTemp(r.dir, "cluster")
 	if err != nil {
 		return nil, err

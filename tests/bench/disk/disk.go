@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"kahuna/tests/bench/cgroup"
@@ -26,9 +27,9 @@ const (
 	imageBytes = 20 << 30 // only the written blocks take memory
 )
 
-// Disk is a mounted file system and its cgroup.
+// Disk is a node's mounted file systems and its cgroup.
 type Disk struct {
-	dir    string
+	dirs   []string // the mount points, in the order of mounting
 	cgroup *cgroup.Group
 }
 
@@ -41,19 +42,23 @@ func Mount(dir string) (*Disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := mountImage(dir); err != nil {
-		return nil, errors.Join(err, group.Remove())
-	}
-	d := &Disk{dir: dir, cgroup: group}
-	if err := d.limit(); err != nil {
+	d := &Disk{cgroup: group}
+	if err := d.AddVolume(dir); err != nil {
 		return nil, errors.Join(err, d.Remove())
 	}
 	return d, nil
 }
 
-// limit caps the cgroup's writes to the disk.
-func (d *Disk) limit() error {
-	device, err := run("mountpoint", "--fs-devno", d.dir)
+// AddVolume mounts a new file system with caps of its own on dir, which it creates if necessary.
+func (d *Disk) AddVolume(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := mountImage(dir); err != nil {
+		return err
+	}
+	d.dirs = append(d.dirs, dir)
+	device, err := run("mountpoint", "--fs-devno", dir)
 	if err != nil {
 		return err
 	}
@@ -66,9 +71,13 @@ func (d *Disk) limit() error {
 // Attach subjects a process to the disk's caps.
 func (d *Disk) Attach(pid int) error { return d.cgroup.Attach(pid) }
 
-// Remove removes the file system, the loop device and the cgroup. The attached processes must have exited.
+// Remove removes the file systems, the loop devices and the cgroup. The attached processes must have exited.
 func (d *Disk) Remove() error {
-	_, err := run("umount", "--lazy", d.dir)
+	var err error
+	for _, dir := range slices.Backward(d.dirs) {
+		_, failed := run("umount", "--lazy", dir)
+		err = errors.Join(err, failed)
+	}
 	return errors.Join(err, d.cgroup.Remove())
 }
 

@@ -12,7 +12,7 @@ import (
 // writeCloud writes the table of the part Cloud. All reports have the same systems.
 func writeCloud(b *strings.Builder, reports []*Report) {
 	fmt.Fprintf(b, "### Cloud disks and zones\n\nMilliseconds from the planned arrival of a write until its reply, as the median, the 99th percentile and the maximum.\n"+
-		"Each node's disk takes %d MB and %s a second. A failed write counts as %g s.\n\n",
+		"Each volume takes %d MB and %s a second. A failed write counts as %g s.\n\n",
 		disk.BytesPerSecond/1_000_000, count(disk.WritesPerSecond, "write"), load.FailedLatency.Seconds())
 	systems := reports[0].Systems
 	header := []string{"Cluster", "Writes a second", "Measured"}
@@ -21,7 +21,7 @@ func writeCloud(b *strings.Builder, reports []*Report) {
 	}
 	writeHeader(b, 3, header...)
 	for _, r := range reports {
-		line := []string{count(r.Nodes, "node") + r.Setup.delays(), strings.TrimSuffix(number(r.Rate), ".0") + " of " + count(r.ValueBytes, "byte"),
+		line := []string{count(r.Nodes, "node") + r.Setup.volumes() + r.Setup.delays(), strings.TrimSuffix(number(r.Rate), ".0") + " of " + count(r.ValueBytes, "byte"),
 			fmt.Sprintf("%s of %g s", count(r.Rounds, "round"), r.SecondsS)}
 		for _, s := range systems {
 			line = append(line, r.cloudCell(s.Name))

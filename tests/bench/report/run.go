@@ -36,6 +36,7 @@ type Setup struct {
 	Splits      bool          `json:"splits"`                  // Kahuna may split and merge partitions
 	SyncDelay   time.Duration `json:"sync_delay_ns,omitempty"` // added to each sync
 	CappedDisks bool          `json:"capped_disks,omitempty"`  // each node has a disk of package disk
+	LogVolume   bool          `json:"log_volume,omitempty"`    // and a second one for its log
 	Rate        float64       `json:"rate,omitempty"`          // random arrivals per second in the parts Cloud and Fleet
 	Instances   int           `json:"instances,omitempty"`     // the size of the fleet
 	Spread      bool          `json:"spread,omitempty"`        // Kahuna's instances set client.Options.Spread
@@ -54,7 +55,14 @@ func (s Setup) String() string {
 	if s.Instances > 0 {
 		return text + ", " + s.fleet()
 	}
-	return text + ", " + s.store() + s.delays()
+	return text + ", " + s.store() + s.volumes() + s.delays()
+}
+
+func (s Setup) volumes() string {
+	if s.LogVolume {
+		return ", a volume for the log"
+	}
+	return ""
 }
 
 func (s Setup) fleet() string {

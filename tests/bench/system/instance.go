@@ -122,6 +122,11 @@ func (i *Instance) startNode(nodes [][]string, n int) error {
 		}
 		i.disks = append(i.disks, d)
 	}
+	if s.LogVolume {
+		if err := i.disks[n].AddVolume(logVolumePath(data)); err != nil {
+			return fmt.Errorf("create the log volume of node %d: %w", n, err)
+		}
+	}
 	if s.configure != nil {
 		if err := s.configure(s, data, nodes, n); err != nil {
 			return err
@@ -159,6 +164,9 @@ func (i *Instance) awaitNode(ctx context.Context, n int) error {
 
 func (i *Instance) dataPath(n int) string { return filepath.Join(i.dir, fmt.Sprint("data", n)) }
 func (i *Instance) logPath(n int) string  { return filepath.Join(i.dir, fmt.Sprint("log", n)) }
+
+// logVolumePath returns the mount point of System.LogVolume in a data directory.
+func logVolumePath(dir string) string { return filepath.Join(dir, "log") }
 
 // awaitReady probes until the server answers, exits, or readyTimeout has passed.
 func awaitReady(ctx context.Context, p *framework.Process, probe func(context.Context, string) error, addr string) error {

@@ -36,6 +36,8 @@ type System struct {
 	SyncDelay time.Duration
 	// CappedDisks gives each node a disk of package disk.
 	CappedDisks bool
+	// LogVolume gives each node a second such disk for its write-ahead log. It requires CappedDisks.
+	LogVolume bool
 	// Credentials and secureArgs are set by Secure, for the clients and the nodes.
 	Credentials Credentials
 	secureArgs  []string
@@ -143,10 +145,14 @@ func NewEtcd(program string) System {
 				members = append(members, fmt.Sprintf("n%d=http://%s", i, s.peerAddr(a)))
 			}
 			client, peer := "http://"+nodes[n][0], "http://"+nodes[n][1]
-			return []string{"--name", fmt.Sprint("n", n), "--data-dir", dir, "--listen-client-urls", client, "--advertise-client-urls", client,
+			args := []string{"--name", fmt.Sprint("n", n), "--data-dir", dir, "--listen-client-urls", client, "--advertise-client-urls", client,
 				"--listen-peer-urls", peer, "--initial-advertise-peer-urls", "http://" + s.peerAddr(nodes[n]),
 				"--initial-cluster", strings.Join(members, ","),
 				"--quota-backend-bytes", "8589934592", "--log-level", "error", "--logger", "zap"}
+			if s.LogVolume { // etcd renames its log directory into place, so that cannot be the mount point.
+				args = append(args, "--wal-dir", logVolumePath(dir)+"/wal")
+			}
+			return args
 		}}
 }
 

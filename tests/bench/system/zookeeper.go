@@ -36,6 +36,9 @@ func configureZooKeeper(s System, dir string, nodes [][]string, n int) error {
 		}
 		lines = append(lines, fmt.Sprintf("server.%d=%s:%s", i+1, peer, election))
 	}
+	if s.LogVolume {
+		lines = append(lines, "dataLogDir="+logVolumePath(dir))
+	}
 	if err := os.WriteFile(filepath.Join(dir, "myid"), fmt.Append(nil, n+1), 0o600); err != nil {
 		return err
 	}

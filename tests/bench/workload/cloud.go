@@ -14,6 +14,8 @@ import (
 const (
 	IDDiskOne   = "disk-1"
 	IDDiskThree = "disk-3"
+	IDLogOne    = "log-1"
+	IDLogThree  = "log-3"
 	IDZones     = "zones"
 )
 

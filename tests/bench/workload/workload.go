@@ -110,7 +110,7 @@ func IDs() (ids []string) {
 	for _, w := range slices.Concat(All(1), Recipes(1), Contentions()) {
 		ids = append(ids, w.ID)
 	}
-	return append(ids, IDDiskOne, IDDiskThree, IDZones)
+	return append(ids, IDDiskOne, IDDiskThree, IDLogOne, IDLogThree, IDZones)
 }
 
 var titles = map[Kind]string{
