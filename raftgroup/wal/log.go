@@ -42,6 +42,8 @@ type Log struct {
 	wanted  uint64     // preallocation that the writer waits for
 	dead    []*segment // segments for the maintainer to remove
 	durable uint64     // sequence of the last synced batch
+	// currentRoom is the unwritten part of the current segment, in bytes.
+	currentRoom int64
 	// mayCollect is set if the collector may have work.
 	mayCollect bool
 	// watermarkCurrent is set if the maintainer saw no batch above the watermark, so the next batch
@@ -170,6 +172,10 @@ func (l *Log) Stats() Stats {
 	defer l.mu.Unlock()
 	s := l.stats
 	s.Sequence = l.durable
+	s.UnusedBytes = l.currentRoom
+	if l.next != nil {
+		s.UnusedBytes += l.next.size.Load() - segmentHeaderBytes
+	}
 	for _, seg := range l.allSegments() {
 		s.Segments++
 		s.DiskBytes += seg.size.Load()

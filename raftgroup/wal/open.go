@@ -44,6 +44,18 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
+// Exists reports whether dir holds a log, or a part of one.
+func Exists(dir string) (bool, error) {
+	files, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	return slices.ContainsFunc(files, func(f os.DirEntry) bool {
+		_, isSegment := parseSegmentName(f.Name())
+		return isSegment || f.Name() == watermarkName
+	}), err
+}
+
 // list returns the segment numbers in ascending order and the paths of temporary files.
 func list(dir string) (numbers []uint64, temps []string, err error) {
 	files, err := os.ReadDir(dir)
@@ -153,6 +165,7 @@ func (l *Log) syncRecovered() error {
 		return fmt.Errorf("writing the log watermark: %w", err)
 	}
 	l.mayCollect = true
+	l.currentRoom = l.current().room()
 	return nil
 }
 

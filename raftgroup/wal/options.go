@@ -94,6 +94,7 @@ type Stats struct {
 	Sequence    uint64 // sequence of the last durable batch
 	Segments    int    // files, including the preallocated one
 	DiskBytes   int64  // size of those files
+	UnusedBytes int64  // the part of DiskBytes that later batches can use
 	// MissingFile is the name of an open file that another program has removed, or "". The log keeps working, but
 	// cannot be opened again.
 	MissingFile string

@@ -107,6 +107,7 @@ func (l *Log) put(b *batch, seg *segment) error {
 func (l *Log) wrote(b *batch, seq uint64) {
 	l.mu.Lock()
 	l.durable = seq
+	l.currentRoom = l.current().room()
 	l.stats.Syncs++
 	l.stats.Bytes += uint64(len(b.buf))
 	l.mayCollect = true
@@ -206,6 +207,7 @@ func (l *Log) awaitNext() (*segment, error) {
 func (l *Log) advance(next *segment) {
 	l.mu.Lock()
 	l.segs = append(l.segs, next)
+	l.currentRoom = next.room()
 	l.next = nil
 	l.mu.Unlock()
 	notify.Send(l.kick)

@@ -21,32 +21,45 @@ import (
 const (
 	diskReserve = 48 << 20
 	diskBytes   = 320 << 20
+
+	logVolumeBytes = 256 << 20
 )
 
 // TestFullDisk fills the disk below the reserve, through the server's writes and through another
 // file. Writes return TRYAGAIN and change nothing, reads continue, and writes resume when there is
 // space.
 func TestFullDisk(t *testing.T) {
-	t.Run("by its own writes", func(t *testing.T) {
-		fullDisk(t, func(t *testing.T, s *framework.Server, dir string) {
-			fillUp(t, dir, diskReserve+24<<20) // the server fills the rest
-			writeUntilRefused(t, s)
+	for name, logBytes := range map[string]int64{"one volume": 0, "data volume": logVolumeBytes} {
+		t.Run(name+" by its own writes", func(t *testing.T) {
+			v, o := smallVolumes(t, logBytes)
+			fullDisk(t, v.data, o, func(s *framework.Server) {
+				fillUp(t, v.data.Mount, diskReserve+24<<20) // the server fills the rest
+				writeUntilRefused(t, s)
+			})
 		})
-	})
-	t.Run("by another program", func(t *testing.T) {
-		fullDisk(t, func(t *testing.T, _ *framework.Server, dir string) { fillUp(t, dir, diskReserve/2) })
+		t.Run(name+" by another program", func(t *testing.T) {
+			v, o := smallVolumes(t, logBytes)
+			fullDisk(t, v.data, o, func(*framework.Server) { fillUp(t, v.data.Mount, diskReserve/2) })
+		})
+	}
+	t.Run("log volume", func(t *testing.T) {
+		v, o := smallVolumes(t, logVolumeBytes)
+		fillUp(t, v.log.Mount, 12<<20) // With room for two segments, the log would alternate between them.
+		fullDisk(t, v.log, o, func(s *framework.Server) {
+			writeUntilRefused(t, s)
+			requireFullLogVolume(t, s)
+		})
 	})
 }
 
-func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir string)) {
+func fullDisk(t *testing.T, d *framework.Disk, o framework.ServerConfig, fill func(*framework.Server)) {
 	_, seed := newRand(t)
-	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
 	k.until(t, 200)
 	before := w.Counts()
-	fill(t, s, d.Mount)
+	fill(s)
 	awaitRefusals(t, k, 100)
 	k.rest()
 	during := w.Counts().Sub(before)
@@ -69,18 +82,35 @@ func fullDisk(t *testing.T, fill func(t *testing.T, s *framework.Server, dir str
 	t.Logf("while full: %v; at all: %v; error replies: %s", during, w.Counts(), w.Rejections())
 }
 
-// smallDisk creates a small disk and returns a server configuration for it.
-func smallDisk(t *testing.T) (*framework.Disk, framework.ServerConfig) {
-	d := disk(t, diskBytes)
-	return d, framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"),
+// onEachVolume runs a test for the only volume of a server, and for each of two.
+func onEachVolume(t *testing.T, test func(*testing.T, *framework.Disk, framework.ServerConfig)) {
+	t.Run("one volume", func(t *testing.T) {
+		v, o := smallVolumes(t, 0)
+		test(t, v.data, o)
+	})
+	t.Run("data volume", func(t *testing.T) {
+		v, o := smallVolumes(t, logVolumeBytes)
+		test(t, v.data, o)
+	})
+	t.Run("log volume", func(t *testing.T) {
+		v, o := smallVolumes(t, logVolumeBytes)
+		test(t, v.log, o)
+	})
+}
+
+// smallVolumes calls newVolumes for a small disk and returns a server configuration for it.
+func smallVolumes(t *testing.T, logBytes int64) (volumes, framework.ServerConfig) {
+	v := newVolumes(t, diskBytes, logBytes)
+	return v, framework.ServerConfig{Dir: v.dataDir(),
 		Args: append([]string{"--disk-reserve-bytes", fmt.Sprint(diskReserve), "--memtable-bytes", "33554432"}, small...)}
 }
 
 // TestDiskFilledToTheLastByte fills the disk completely, faster than the server checks its free
 // space. The server may exit, but must have all acknowledged writes once there is space.
-func TestDiskFilledToTheLastByte(t *testing.T) {
+func TestDiskFilledToTheLastByte(t *testing.T) { onEachVolume(t, diskFilledToTheLastByte) }
+
+func diskFilledToTheLastByte(t *testing.T, d *framework.Disk, o framework.ServerConfig) {
 	_, seed := newRand(t)
-	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)
@@ -116,9 +146,10 @@ func TestDiskFilledToTheLastByte(t *testing.T) {
 
 // TestStopOnAFullDisk checks that a server on a completely full disk stops cleanly and loses
 // nothing.
-func TestStopOnAFullDisk(t *testing.T) {
+func TestStopOnAFullDisk(t *testing.T) { onEachVolume(t, stopOnAFullDisk) }
+
+func stopOnAFullDisk(t *testing.T, d *framework.Disk, o framework.ServerConfig) {
 	_, seed := newRand(t)
-	d, o := smallDisk(t)
 	s := start(t, o)
 	w := durability.New("", 8, seed)
 	k := work(w, s.Listen)

@@ -49,13 +49,17 @@ func disk(t *testing.T, bytes int64) *framework.Disk {
 // TestPowerCut cuts the power of a server under load and restarts it with a new boot id. Only
 // replies that arrived before the cut count as acknowledgements.
 func TestPowerCut(t *testing.T) {
+	t.Run("one volume", func(t *testing.T) { powerCuts(t, newVolumes(t, 1<<30, 0)) })
+	t.Run("two volumes", func(t *testing.T) { powerCuts(t, newVolumes(t, 1<<30, 256<<20)) })
+}
+
+func powerCuts(t *testing.T, d volumes) {
 	r, seed := newRand(t)
-	d := disk(t, 1<<30)
 	w := durability.New("", 16, seed)
 	w.ValueBytesMax = 6000
 	var did cutOff
 	cuts := *cutsFlag
-	o := framework.ServerConfig{Dir: filepath.Join(d.Mount, "data"), Args: small}
+	o := framework.ServerConfig{Dir: d.dataDir(), Args: small}
 	for did.cuts < cuts {
 		o.BootID = fmt.Sprintf("boot-%d", did.cuts)
 		o.Env = []string{fmt.Sprint("GOMAXPROCS=", 1+did.cuts%2)}
@@ -84,7 +88,7 @@ func TestPowerCut(t *testing.T) {
 type cutOff struct{ cuts, whileStarting, whileStopping, ackless int }
 
 // cut cuts the power under load or during a shutdown.
-func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server, d *framework.Disk, did *cutOff) {
+func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server, d volumes, did *cutOff) {
 	before := w.Counts()
 	k := work(w, s.Listen)
 	k.until(t, int64(200+r.IntN(2500)))
@@ -94,14 +98,14 @@ func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server
 		stopFor(t, s, time.Duration(r.IntN(150_000))*time.Microsecond)
 		did.whileStopping++
 	}
-	if err := d.Mark(); err != nil {
+	if err := d.each((*framework.Disk).Mark); err != nil {
 		t.Fatal(err)
 	}
 	w.Freeze()
 	cutNow(t, s, d)
 	<-k.done
 	requireNoViolations(t, w, "under load")
-	if err := d.Lost(); err != nil {
+	if err := d.each((*framework.Disk).Lost); err != nil {
 		t.Error(err)
 	}
 	if w.Counts().Sub(before).Acked == 0 {
@@ -111,7 +115,7 @@ func cut(t *testing.T, r *rand.Rand, w *durability.Workload, s *framework.Server
 }
 
 // cutWhileStarting cuts the power at a random moment before a server is ready.
-func cutWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, d *framework.Disk, did *cutOff) {
+func cutWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, d volumes, did *cutOff) {
 	o.Binary = program
 	s, err := framework.Spawn(o)
 	if err != nil {
@@ -128,13 +132,13 @@ func cutWhileStarting(t *testing.T, r *rand.Rand, o framework.ServerConfig, d *f
 	did.whileStarting++
 }
 
-func cutNow(t *testing.T, s *framework.Server, d *framework.Disk) {
+func cutNow(t *testing.T, s *framework.Server, d volumes) {
 	t.Helper()
-	if err := d.Cut(); err != nil {
+	if err := d.each((*framework.Disk).Cut); err != nil {
 		t.Fatal(err)
 	}
 	s.Kill()
-	if err := d.Restore(); err != nil {
+	if err := d.restore(); err != nil {
 		t.Fatal(err)
 	}
 }

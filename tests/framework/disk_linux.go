@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kahuna/internal/base/fs/fsync"
 )
 
 // ErrNoLoop means that the machine or the user cannot create loop devices.
@@ -24,14 +26,19 @@ type Disk struct {
 // NewDisk creates and mounts a disk under dir. The error wraps ErrNoLoop if loop devices are
 // unavailable.
 func NewDisk(dir string, bytes int64) (*Disk, error) {
-	d := &Disk{filepath.Join(dir, "disk.img"), filepath.Join(dir, "disk")}
+	return NewDiskAt(dir, filepath.Join(dir, "disk"), bytes)
+}
+
+// NewDiskAt is like NewDisk, but creates and uses the given mount point.
+func NewDiskAt(dir, mount string, bytes int64) (*Disk, error) {
+	d := &Disk{filepath.Join(dir, "disk.img"), mount}
 	if os.Getuid() != 0 {
 		return nil, fmt.Errorf("%w: not root", ErrNoLoop)
 	}
 	if _, err := os.Stat("/dev/loop-control"); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoLoop, err)
 	}
-	if err := os.Mkdir(d.Mount, 0o700); err != nil {
+	if err := fsync.MkdirAll(d.Mount); err != nil {
 		return nil, err
 	}
 	f, err := os.Create(d.image)
@@ -60,6 +67,9 @@ func reserve(f *os.File, bytes int64) error {
 }
 
 func (d *Disk) mount() error { return sh("mount", "-o", "loop", d.image, d.Mount) }
+
+// Reopen mounts the disk again after Close.
+func (d *Disk) Reopen() error { return d.mount() }
 
 // Close unmounts the disk, which must not be in use.
 func (d *Disk) Close() error { return Unmount(d.Mount) }

@@ -56,7 +56,7 @@ var layers = []layer{
 	{packages: in(cluster, "backup/archive")},
 	{packages: in(cluster, "controller", "consistency")},
 	{packages: in(cluster, "replicas")},
-	{packages: in(cluster, "gc", "sentinel", "settings", "feed/watch", "feed/watchset", "feed/invalidation", "wait", "upgrade", "status/keyspace")},
+	{packages: in(cluster, "gc", "logdir", "sentinel", "settings", "feed/watch", "feed/watchset", "feed/invalidation", "wait", "upgrade", "status/keyspace")},
 	{packages: in(cluster, "membership")},
 	{packages: in(cluster, "status/nodestatus")},
 	{packages: in(cluster, "meta")},

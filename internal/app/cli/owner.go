@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/logdir"
 )
 
 // serviceOwner returns the owner of a data directory. ok is set only if this process runs as root and the directory
@@ -27,6 +28,11 @@ func passToOwner(c *invocation, dir string) {
 		if err := chownTree(dir, uid, gid); err != nil {
 			c.warn("%s; before you start the server, run: chown -R %d:%d %s", text.Escape(err.Error()), uid, gid, text.ShellWord(dir))
 		}
+		log := logdir.Path(dir)
+		if _, err := os.Readlink(log); err == nil {
+			c.warn("%s is a symbolic link, so the log still belongs to root; before you start the server, run: chown -R %d:%d %s",
+				text.Escape(log), uid, gid, text.ShellWord(log+"/"))
+		}
 	} else if os.Geteuid() == 0 {
 		fmt.Fprintf(c.log, "the files belong to root; if the server runs as another user, run: chown -R USER: %s\n", text.ShellWord(dir))
 	}
@@ -43,7 +49,7 @@ func chownTree(dir string, uid, gid int) error {
 		switch {
 		case err != nil:
 			return err
-		case path == "lost+found" && entry.IsDir():
+		case entry.Name() == "lost+found" && entry.IsDir():
 			return fs.SkipDir
 		}
 		return root.Lchown(path, uid, gid)

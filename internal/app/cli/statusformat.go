@@ -66,6 +66,9 @@ func writeNodeTable(b *strings.Builder, nodes []health.Node) {
 		disk, memory := "-", "-"
 		if n.Up && n.Build != "" {
 			disk = fmt.Sprintf("%s, %s free", humanize.IBytes(uint64(n.DiskUsedBytes)), humanize.IBytes(uint64(n.DiskFreeBytes)))
+			if n.LogVolume != nil {
+				disk += fmt.Sprintf(", %s free for the log", humanize.IBytes(uint64(n.LogVolume.FreeBytes)))
+			}
 			memory = fmt.Sprintf("%s of %s", humanize.IBytes(uint64(n.MemoryBytes)), humanize.IBytes(uint64(n.MemoryBytesMax)))
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", text.Escape(n.Name), text.Escape(n.State()),

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/base/fs/privatetmp"
+	"kahuna/internal/cluster/logdir"
 )
 
 // Check returns the errors in cfg, and in the files that it names, that would keep a server from
@@ -37,6 +38,10 @@ func checkDataDir(dir string) error {
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("data-dir = %q cannot be used: %w", dir, err)
+	}
+	// Any user may check the settings, also one who cannot read the data.
+	if err := logdir.Check(dir); !errors.Is(err, os.ErrPermission) {
+		return err
 	}
 	return nil
 }

@@ -52,3 +52,21 @@ func TestUnusableDataDir(t *testing.T) {
 		}
 	}
 }
+
+func TestTwoDataDirsCannotShareALog(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	lock, err := lockDataDir(first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := os.Symlink(filepath.Join(first, "log"), filepath.Join(second, "log")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := lockDataDir(second); exit.Code(err) != exit.Busy || !strings.Contains(err.Error(), "the log in") {
+		t.Errorf("refused with %v", err)
+	}
+	if entries, _ := os.ReadDir(second); len(entries) != 1 {
+		t.Errorf("the refused directory has %v", entries)
+	}
+}

@@ -42,6 +42,9 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 		Resources: func() health.Resources {
 			r := health.Resources{Build: build, MemoryBytes: nodeinfo.Memory().Used, MemoryBytesMax: cfg.MemoryBytes}
 			r.DiskUsedBytes, r.DiskFreeBytes, r.WritesRefused = n.Status().Disk()
+			if v, separate := n.GC().Disk().LogVolume(); separate {
+				r.LogVolume = &health.LogVolume{FreeBytes: int64(v.Free), Full: v.Full()}
+			}
 			r.Mappings, r.MappingsMax = n.Store().Mappings()
 			r.Clients = k.server.Stats().Connections
 			r.ClientsMax = k.server.MaxClients()

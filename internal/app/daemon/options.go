@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/app/version"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/diskfree"
+	"kahuna/internal/cluster/logdir"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/node"
@@ -34,13 +35,22 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 	s.Limits = splitLimits(cfg)
 	return node.Config{
 		Settings: s, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Logger: log,
-		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) },
-		CPU:      cpuUse, RoutingClients: k.routingClients, Gate: k.gate,
+		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, LogDiskFree: logDiskFree(cfg.DataDir),
+		CPU: cpuUse, RoutingClients: k.routingClients, Gate: k.gate,
 		Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
 		ClientAddr: advertised(cfg, ports.client.Addr(), cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster.Addr(), cfg.AdvertiseClusterPort),
 		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",
 	}
+}
+
+// logDiskFree returns node.Config.LogDiskFree.
+func logDiskFree(dataDir string) func() (uint64, error) {
+	dir := logdir.Path(dataDir)
+	if !diskfree.Separate(dataDir, dir) {
+		return nil
+	}
+	return func() (uint64, error) { return diskfree.Bytes(dir) }
 }
 
 // splitLimits returns the planner's limits. A split limit that the operator has set applies without further conditions.

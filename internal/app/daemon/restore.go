@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/base/fs/privatetmp"
 	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/backup/archive"
+	"kahuna/internal/cluster/logdir"
 	"kahuna/internal/cluster/membership"
 )
 
@@ -59,25 +60,40 @@ func createDataDir(ctx context.Context, cfg config.Config, fill func(*config.Con
 	if cfg.DataDir, err = os.MkdirTemp(parent, filepath.Base(dir)+".restoring-*"); err != nil {
 		return exit.With(exit.Config, err)
 	}
-	if err = fill(&cfg); err == nil {
+	stagedLog, err := stageLog(cfg.DataDir, dir)
+	if err == nil {
+		err = fill(&cfg)
+	}
+	if err == nil {
+		err = publishLog(cfg.DataDir, stagedLog)
+	}
+	if err == nil {
 		err = moveIntoPlace(cfg.DataDir, dir)
 	} else if ctx.Err() != nil {
 		err = errInterrupted
 	}
 	if err != nil {
-		return errors.Join(err, os.RemoveAll(cfg.DataDir))
+		return errors.Join(err, os.RemoveAll(cfg.DataDir), os.RemoveAll(stagedLog))
 	}
 	return nil
 }
 
-// requireEmpty returns an error if dir contains anything but lost+found.
+// requireEmpty returns an error if dir contains anything but an empty log directory. Both may have a lost+found.
 func requireEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return exit.With(exit.Config, err)
 	}
-	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" }) {
+	isData := func(e os.DirEntry) bool { return e.Name() != "lost+found" }
+	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return isData(e) && e.Name() != logdir.Name }) {
 		return exit.With(exit.Config, fmt.Errorf("data-dir = %q is not empty: the new cluster needs a new directory; choose another with --data-dir", dir))
+	}
+	entries, err = os.ReadDir(logdir.Path(dir))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return exit.With(exit.Config, err)
+	}
+	if slices.ContainsFunc(entries, isData) {
+		return exit.With(exit.Config, fmt.Errorf("data-dir = %q is not empty: %s has files; remove them, or choose another directory with --data-dir", dir, logdir.Path(dir)))
 	}
 	return nil
 }

@@ -49,7 +49,6 @@ func (c *Collector) partitionMetrics(e *scrape, s *node.Stats) {
 
 func (c *Collector) storageMetrics(e *scrape, s *node.Stats) {
 	disk := c.Node.GC().Disk()
-	free, _ := disk.Free()
 	e.gauge("record_cache_bytes", "Memory of the cache of current records.", float64(s.RecordCache.Bytes))
 	e.counter("record_cache_hits_total", "Lookups that the cache of current records has answered.", float64(s.RecordCache.Hits))
 	e.counter("record_cache_misses_total", "Lookups of records that were not cached.", float64(s.RecordCache.Misses))
@@ -73,9 +72,17 @@ func (c *Collector) storageMetrics(e *scrape, s *node.Stats) {
 		float64(s.GC.HistoryExcess))
 	e.counter("history_early_advances_total", "Times that this node advanced the safe point because of history-bytes-max.",
 		float64(s.GC.EarlyAdvances))
-	e.gauge("disk_free_bytes", "Free space on the disk of the data directory.", float64(free))
-	e.gauge("disk_reserve_bytes", "Free space below which writes are refused. It grows with the store's largest compaction.",
-		float64(disk.Reserved()))
+	free, _ := disk.Free()
+	log, separate := disk.LogVolume()
+	perVolume := func(name, help string, ofData, ofLog uint64) {
+		e.gauge(name, help, float64(ofData))
+		if separate {
+			e.add(name, help, "volume").gauge(float64(ofLog), "log")
+		}
+	}
+	perVolume("disk_free_bytes", "Free space on the disk of the data directory. A log volume adds a series with the label volume=log.", free, log.Free)
+	perVolume("disk_reserve_bytes", "Free space below which writes are refused. It grows with the store's largest compaction. "+
+		"With volume=log, the free space below which the log cannot grow.", disk.Reserved(), log.Reserve)
 	e.gauge("writes_refused", "1 while writes are refused because the disk is nearly full.", oneIf(disk.Low()))
 }
 

@@ -122,7 +122,7 @@ func (j *job) writeTo(ctx context.Context, w io.Writer, dir string) error {
 	var a, b syscall.Stat_t
 	sharesDisk := syscall.Stat(dir, &a) == nil && syscall.Stat(j.saver.o.DataDir, &b) == nil && a.Dev == b.Dev
 	for !j.pager.Done() && ctx.Err() == nil {
-		if sharesDisk && j.saver.o.Node.GC().Disk().Low() {
+		if sharesDisk && j.saver.o.Node.GC().Disk().StoreLow() {
 			return errors.New("the disk of the data directory is nearly full; write the backup to another disk")
 		}
 		part, err := j.Next(ctx)

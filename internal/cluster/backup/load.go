@@ -291,6 +291,9 @@ func (l *loader) add(ctx context.Context, o op.Op) error {
 }
 
 func (l *loader) flush(ctx context.Context) error {
+	if err := l.n.GC().Disk().AwaitLogRoom(ctx); err != nil {
+		return err
+	}
 	for i, out := range l.n.Router().Do(ctx, l.batch) {
 		if row, ok := l.batch[i].(*op.Import); ok && out.Err == nil && out.Status == op.TooLarge {
 			out = l.deleteAndImport(ctx, row)

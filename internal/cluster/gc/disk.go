@@ -47,17 +47,20 @@ const (
 // stillForwarding ends the message of each level that refuses writes.
 const stillForwarding = "; the node still forwards its clients' writes to other leaders while a majority of the replicas has room"
 
+// diskLevelMessages follow the name of a volume.
 var diskLevelMessages = [...]string{
-	diskOK:      "the disk has free space again; accepting writes",
-	diskLow:     "the disk is nearly full; refusing writes other than deletions until space is freed" + stillForwarding,
-	diskVeryLow: "the disk is nearly full; refusing writes and deletions until space is freed" + stillForwarding,
-	diskFull:    "the disk is full; refusing writes and replication until space is freed" + stillForwarding,
+	diskOK:      "has free space again",
+	diskLow:     "is nearly full; refusing writes other than deletions until space is freed" + stillForwarding,
+	diskVeryLow: "is nearly full; refusing writes and deletions until space is freed" + stillForwarding,
+	diskFull:    "is full; refusing writes and replication until space is freed" + stillForwarding,
 }
 
 // DiskConfig configures a Disk.
 type DiskConfig struct {
 	// Measure returns the free bytes. If it is nil, the disk is never low.
 	Measure func() (uint64, error)
+	// MeasureLog returns the free bytes of the log's volume. It is nil if the log has none of its own.
+	MeasureLog func() (uint64, error)
 	// Headroom returns the free bytes that the store needs for its own work.
 	Headroom func() int64
 	// Reserve is the least free space at which all writes are accepted.
@@ -71,11 +74,16 @@ type DiskConfig struct {
 // reserve, or below the store's headroom plus one log segment if that is more. The other half of
 // the reserve lies above that point: its upper part is for deletions, and its lower part for MVCC
 // GC and replication. Collector.Run keeps the measurement current.
+//
+// A LogVolume has a level of its own, and the higher level applies. The store's thresholds still include a log
+// segment, because two file systems can draw on one pool, as with btrfs and ZFS.
 type Disk struct {
 	cfg      DiskConfig
 	free     atomic.Uint64
 	reserved atomic.Uint64 // the free bytes below which the disk is low
-	level    atomic.Int32
+	level    atomic.Int32  // of the store's volume
+
+	logVolume atomic.Pointer[LogVolume] // nil if the log has no volume of its own
 
 	mu sync.Mutex
 	// acceptedFull is the size of the entries that were accepted since the disk became full.
@@ -88,6 +96,7 @@ func NewDisk(cfg DiskConfig) *Disk {
 	if cfg.Measure != nil {
 		d.measure()
 	}
+	d.measureLog(nil)
 	return d
 }
 
@@ -97,23 +106,39 @@ func (d *Disk) Free() (bytes uint64, measured bool) { return d.free.Load(), d.cf
 // Reserved returns the free bytes below which writes are currently refused.
 func (d *Disk) Reserved() uint64 { return d.reserved.Load() }
 
-// Room returns the free bytes above the reserve. It is unlimited if the disk is not measured.
+// Room returns the free bytes above the reserve, on the volume that has fewer. It is unlimited if the disk is not measured.
 func (d *Disk) Room() uint64 {
 	free, measured := d.Free()
 	if !measured {
 		return math.MaxUint64
 	}
-	return free - min(free, d.Reserved())
+	room := free - min(free, d.Reserved())
+	if log, separate := d.LogVolume(); separate {
+		return min(room, log.Free-min(log.Free, log.Reserve))
+	}
+	return room
 }
 
 // Low reports whether writes are refused.
 func (d *Disk) Low() bool { return d.reached(diskLow) }
 
-func (d *Disk) reached(l diskLevel) bool { return diskLevel(d.level.Load()) >= l }
+// StoreLow reports whether writes are refused because of the store's volume.
+func (d *Disk) StoreLow() bool { return d.storeReached(diskLow) }
+
+func (d *Disk) reached(l diskLevel) bool {
+	log, _ := d.LogVolume()
+	return d.storeReached(l) || log.level() >= l
+}
+
+func (d *Disk) storeReached(l diskLevel) bool { return diskLevel(d.level.Load()) >= l }
 
 // Check returns router.ErrTryAgain while writes are refused.
 func (d *Disk) Check() error {
-	if !d.Low() {
+	if log, _ := d.LogVolume(); log.Low() {
+		return fmt.Errorf("%w: the disk is nearly full (log volume: %d bytes free, %d reserved); free disk space and retry"+router.Unchanged,
+			router.ErrTryAgain, log.Free, log.Reserve)
+	}
+	if !d.StoreLow() {
 		return nil
 	}
 	return fmt.Errorf("%w: the disk is nearly full (%d bytes free, %d reserved); free disk space and retry"+router.Unchanged,
@@ -136,6 +161,9 @@ func (d *Disk) AdmitEntries(bytes int) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.acceptedFull+bytes > fullEntryBytes {
+		if log, _ := d.LogVolume(); log.Low() {
+			return fmt.Errorf("%w: only %d bytes are free on the log volume", wal.ErrNoSpace, log.Free)
+		}
 		return fmt.Errorf("%w: only %d bytes are free", wal.ErrNoSpace, d.free.Load())
 	}
 	d.acceptedFull += bytes
@@ -145,7 +173,7 @@ func (d *Disk) AdmitEntries(bytes int) error {
 // CheckSpool returns wal.ErrNoSpace unless there is space to install a snapshot of which the given
 // bytes have been spooled.
 func (d *Disk) CheckSpool(bytes int64) error {
-	if d.cfg.Measure == nil || !d.reached(diskFull) && d.free.Load() >= d.reserved.Load()-d.cfg.Reserve/2+uint64(bytes) {
+	if d.cfg.Measure == nil || !d.storeReached(diskFull) && d.free.Load() >= d.reserved.Load()-d.cfg.Reserve/2+uint64(bytes) {
 		return nil
 	}
 	return fmt.Errorf("%w: %d free bytes are too few to install a snapshot of %d bytes or more", wal.ErrNoSpace, d.free.Load(), bytes)
@@ -158,7 +186,7 @@ func (d *Disk) CheckSegment() error {
 	}
 	need := uint64(d.cfg.Headroom() + d.cfg.SegmentBytes)
 	if free, err := d.cfg.Measure(); err == nil && free < need {
-		return fmt.Errorf("%w: %d bytes are free, and a new segment needs %d", wal.ErrNoSpace, free, need)
+		return fmt.Errorf("%w: %d bytes are free in the data directory, and a new segment needs %d", wal.ErrNoSpace, free, need)
 	}
 	return nil
 }
@@ -182,10 +210,18 @@ func (d *Disk) measure() {
 	}
 	d.free.Store(free)
 	d.reserved.Store(full + half)
-	if diskLevel(d.level.Swap(int32(level))) == level {
-		return
+	if diskLevel(d.level.Swap(int32(level))) != level {
+		d.levelChanged("the disk", level, free, full+half)
 	}
-	d.cfg.Logger.Warn().Uint64("free_bytes", free).Uint64("reserve_bytes", full+half).Msg(diskLevelMessages[level])
+}
+
+// levelChanged logs the new level of a volume, and renews the allowance of AdmitEntries.
+func (d *Disk) levelChanged(volume string, level diskLevel, free, reserve uint64) {
+	message := volume + " " + diskLevelMessages[level]
+	if !d.Low() {
+		message += "; accepting writes"
+	}
+	d.cfg.Logger.Warn().Uint64("free_bytes", free).Uint64("reserve_bytes", reserve).Msg(message)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.acceptedFull = 0
@@ -204,13 +240,16 @@ func (c *Collector) monitorDisk(ctx context.Context) {
 			c.deps.Logger.Debug().Err(err).Msg("cannot preallocate disk space for the store")
 		}
 		d.measure()
-		if !d.Low() || i%reclaimEvery != 0 {
+		d.measureLog(c.deps.Log)
+		log, _ := d.LogVolume()
+		needsSpace := d.Low() || log.Full()
+		if !needsSpace || i%reclaimEvery != 0 {
 			continue
 		}
 		notify.Send(c.truncateNow)
 		// A compaction drops overwritten data and empties level 0, which lowers the headroom.
 		written := int64(c.deps.Log.Stats().Bytes)
-		if d.reached(diskVeryLow) && written-compactedAt >= compactBytesMin/16 && c.deps.Store.ForceCompaction() {
+		if d.storeReached(diskVeryLow) && written-compactedAt >= compactBytesMin/16 && c.deps.Store.ForceCompaction() {
 			compactedAt = written
 		}
 	}

@@ -29,7 +29,8 @@ const (
 //
 // Raft keeps a number of trailing entries for lagging followers, whatever their size. They are
 // removed too if the log is large, or if it has a sealed segment and the node is idle or its disk
-// is low. A leader postpones the truncation for a member that lags further; see mayKeep.
+// is low. A leader postpones the truncation for a member that lags further; see mayKeep. On a full
+// log volume it keeps no entries for such a member, which then needs a snapshot.
 func (c *Collector) truncateLogs(ctx context.Context) {
 	var written uint64
 	applied := map[uint32]uint64{} // The applied index of each replica in the last round.
@@ -40,6 +41,9 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 		log := c.deps.Log.Stats()
 		idle := log.Bytes-written < idleBytes
 		shrink := log.Segments > truncateSegments || log.Segments > segmentsMin && (idle || c.deps.Disk.Low())
+		// A full volume may have no preallocated segment, so that one of only two is sealed.
+		volume, _ := c.deps.Disk.LogVolume()
+		mustShrink := volume.Full() && log.DiskBytes-log.UnusedBytes > int64(volume.Reserve)
 		before := applied
 		written, applied = log.Bytes, map[uint32]uint64{}
 		replicas := c.deps.Replicas()
@@ -54,7 +58,11 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 			if (s.Lagging || s.SendingSnapshot) && usage.mayKeep(&s, c.storedBytes(r)) {
 				continue
 			}
-			if err := truncateLog(r, &s, shrink, before[r.ID()]); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) && ctx.Err() == nil {
+			old := before[r.ID()]
+			if s.Leader && !mustShrink {
+				old = min(old, s.Replicated)
+			}
+			if err := truncateLog(r, &s, shrink || mustShrink, old); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) && ctx.Err() == nil {
 				c.deps.Logger.Warn().Err(err).Uint32("partition", r.ID()).Msg("log truncation failed; retrying")
 			}
 		}
@@ -92,17 +100,13 @@ func (c *Collector) storedBytes(r *partition.Replica) (bytes uint64) {
 	return bytes
 }
 
-// truncateLog truncates one log. If shrink is set, it also removes the trailing entries below old,
-// except those that a follower of this replica still needs. The meta group keeps them, because its
-// entries are small and a node depends on its meta replica being current.
+// truncateLog truncates one log. If shrink is set, it also removes the trailing entries below old.
+// The meta group keeps them, because its entries are small and a node depends on its meta replica being current.
 func truncateLog(r *partition.Replica, s *raftgroup.Status, shrink bool, old uint64) error {
 	if s.Applied-s.SnapshotIndex >= truncateEntries || shrink && s.Applied > s.SnapshotIndex {
 		if err := r.Group().Compact(); err != nil && !errors.Is(err, raftgroup.ErrNothingToCompact) {
 			return err
 		}
-	}
-	if s.Leader {
-		old = min(old, s.Replicated)
 	}
 	// The newest entry before the bound stays, because the next message names it.
 	old = min(old, r.Group().Status().SnapshotIndex)

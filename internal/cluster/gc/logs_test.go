@@ -18,7 +18,7 @@ import (
 type laggingCluster struct {
 	*clustertest.Cluster
 	leader, follower int
-	free             atomic.Uint64
+	free, logFree    atomic.Uint64
 	written          int
 }
 
@@ -27,8 +27,10 @@ func runLagging(t *testing.T, copyBytesPerSec int64, test func(t *testing.T, c *
 	synctest.Test(t, func(t *testing.T) {
 		c := &laggingCluster{Cluster: clustertest.New(t, dir, 3, 1, 1)}
 		c.free.Store(2000 * unit)
+		c.logFree.Store(2000 * unit)
 		c.Tune = func(_ int, cfg *node.Config) {
 			cfg.Log.SegmentBytes, cfg.Timing.TrailingLogs, cfg.GC.CheckpointInterval = 256<<10, 2, time.Second
+			cfg.LogDiskFree = func() (uint64, error) { return c.logFree.Load(), nil }
 			cfg.Limits.CopyBytesPerSec = copyBytesPerSec
 			cfg.DiskFree, cfg.DiskReserveBytes = func() (uint64, error) { return c.free.Load(), nil }, 1000*unit
 		}
@@ -79,6 +81,11 @@ func TestReplicaCatchesUpUnderLoad(t *testing.T) {
 }
 
 func TestLogIsKeptForReplicaOfLargePartition(t *testing.T) {
+	t.Run("data volume", func(t *testing.T) { logIsKeptUntil(t, func(c *laggingCluster) { c.free.Store(1000*unit + 1<<20) }) })
+	t.Run("log volume", func(t *testing.T) { logIsKeptUntil(t, func(c *laggingCluster) { c.logFree.Store(1 << 20) }) })
+}
+
+func logIsKeptUntil(t *testing.T, fill func(*laggingCluster)) {
 	runLagging(t, 0, func(t *testing.T, c *laggingCluster) {
 		c.write(200)
 		time.Sleep(5 * time.Second)
@@ -89,10 +96,27 @@ func TestLogIsKeptForReplicaOfLargePartition(t *testing.T) {
 		if first := c.status(c.leader).First; first > last+1 {
 			t.Fatalf("the log begins at index %d, and the follower's ends at %d", first, last)
 		}
-		c.free.Store(1000*unit + 1<<20)
+		fill(c)
 		time.Sleep(5 * time.Second)
 		if first := c.status(c.leader).First; first <= last+1 {
 			t.Errorf("the log still begins at index %d, although it is larger than the remaining space", first)
+		}
+	})
+}
+
+// The entries are few enough for Raft to keep them as trailing entries, and take several segments.
+func TestFullLogVolumeDropsEntriesOfStoppedFollower(t *testing.T) {
+	runLagging(t, 0, func(t *testing.T, c *laggingCluster) {
+		c.Stop(c.follower)
+		for range 2 {
+			c.Do(c.leader, clustertest.Set("k", strings.Repeat("v", 200_000)))
+		}
+		time.Sleep(5 * time.Second)
+		kept := c.status(c.leader).First
+		c.logFree.Store(0)
+		time.Sleep(5 * time.Second)
+		if first := c.status(c.leader).First; first <= kept {
+			t.Errorf("the log still begins at index %d", first)
 		}
 	})
 }

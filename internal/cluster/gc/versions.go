@@ -171,7 +171,7 @@ func (c *Collector) maybeCompact() {
 	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
 	size, err := c.deps.Store.Size()
 	worth := max(compactBytesMin, size/4)
-	if c.deps.Disk.Low() {
+	if c.deps.Disk.StoreLow() {
 		worth = compactBytesMin
 	}
 	if err == nil && freed-c.compactedAt >= worth && c.deps.Store.ForceCompaction() {

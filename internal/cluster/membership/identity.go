@@ -148,7 +148,7 @@ const IdentityFile = "node.json"
 // OpenIdentity reads the identity of a data directory, or creates one if the directory is new.
 func OpenIdentity(dir string, random func() string) (*Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
-	b, err := os.ReadFile(path)
+	id, err := ReadIdentity(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, "store")); err == nil {
 			return nil, fmt.Errorf("%s is missing, but the data directory has data; restore the file or use an empty data directory", path)
@@ -159,6 +159,13 @@ func OpenIdentity(dir string, random func() string) (*Identity, error) {
 		file := identityFile{Format: op.V1.Number(), Node: random()}
 		return &Identity{path: path, node: file.Node, file: file}, file.write(path)
 	}
+	return id, err
+}
+
+// ReadIdentity reads the identity of a data directory. The error wraps fs.ErrNotExist if the directory has none.
+func ReadIdentity(dir string) (*Identity, error) {
+	path := filepath.Join(dir, IdentityFile)
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

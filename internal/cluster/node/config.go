@@ -79,6 +79,9 @@ type Config struct {
 	Logger   zerolog.Logger
 	Gate     *cpugate.Gate // admits long reads; nil admits all
 
+	// LogDiskFree is like DiskFree for the log's volume. It is nil if the log shares the volume of DataDir.
+	LogDiskFree func() (uint64, error)
+
 	// CPU and RoutingClients are described in nodestatus.Config.
 	CPU            func() (used, waited time.Duration, cores int)
 	RoutingClients func() bool

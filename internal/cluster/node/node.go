@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/cluster/feed/watch"
 	"kahuna/internal/cluster/gc"
+	"kahuna/internal/cluster/logdir"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/operator"
@@ -41,6 +42,7 @@ type Node struct {
 	cfg      Config
 	store    *storage.Store
 	log      *wal.Log
+	stamper  *logdir.Stamper // nil until the replicas are open
 	disk     *gc.Disk
 	caches   *fsm.Caches
 	endpoint *rpc.Endpoint
@@ -121,6 +123,7 @@ func (n *Node) start(ctx context.Context) error {
 	if err := n.replicas.OpenAll(); err != nil {
 		return err
 	}
+	n.startStamps(ctx)
 	for _, run := range []func(context.Context){n.replicas.Run, n.membership.Run, n.status.Run, n.controller.Run,
 		n.checker.Run, n.gc.Run, n.upgrade.Run, n.keyspace.Run, n.tso.Run, n.monitorLinks, n.router.RefreshSince} {
 		n.running.Go(func() { run(ctx) })
@@ -132,12 +135,15 @@ func (n *Node) monitorLinks(ctx context.Context) { n.endpoint.MonitorLinks(ctx, 
 
 func (n *Node) openStorage() (err error) {
 	cfg := &n.cfg
+	if err := logdir.Prepare(cfg.DataDir); err != nil {
+		return err
+	}
 	if cfg.Identity == nil {
 		if cfg.Identity, err = membership.OpenIdentity(cfg.DataDir, cfg.RandomID); err != nil {
 			return err
 		}
 	}
-	logDir := filepath.Join(cfg.DataDir, "log")
+	logDir := logdir.Path(cfg.DataDir)
 	if err := wal.CheckFormat(logDir); err != nil {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
@@ -151,7 +157,7 @@ func (n *Node) openStorage() (err error) {
 		return fmt.Errorf("cannot open the store: %w", err)
 	}
 	n.disk = gc.NewDisk(gc.DiskConfig{
-		Measure: cfg.DiskFree, Headroom: n.store.Headroom, Reserve: cfg.DiskReserveBytes,
+		Measure: cfg.DiskFree, MeasureLog: cfg.LogDiskFree, Headroom: n.store.Headroom, Reserve: cfg.DiskReserveBytes,
 		SegmentBytes: cfg.Log.SegmentBytes, Logger: cfg.Logger,
 	})
 	log := cfg.Log
@@ -178,7 +184,21 @@ func (n *Node) Close() error {
 	n.waits.Close()
 	n.router.Close()
 	n.tso.Close()
-	return errors.Join(err, n.groups.Close(), n.closeStorage())
+	err = errors.Join(err, n.groups.Close(), n.closeStorage())
+	if n.stamper != nil && n.failed.Load() == nil {
+		n.stamper.Stamp()
+	}
+	return err
+}
+
+// startStamps stamps the log, which the replicas must have accepted. A stamp on a log that they refuse would make the right
+// log look outdated.
+func (n *Node) startStamps(ctx context.Context) {
+	n.stamper = logdir.NewStamper(n.cfg.DataDir, n.cfg.Identity.Node(), n.cfg.Logger)
+	n.stamper.Stamp()
+	if n.cfg.LogDiskFree != nil { // Only a volume of its own can fail and return from a snapshot without the store.
+		n.running.Go(func() { n.stamper.Run(ctx, n.cfg.GC.CheckpointInterval) })
+	}
 }
 
 func (n *Node) closeStorage() (err error) {

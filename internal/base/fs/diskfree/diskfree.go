@@ -16,3 +16,9 @@ func Capacity(dir string) (uint64, error) {
 	err := unix.Statfs(dir, &s)
 	return s.Blocks * blockBytes(&s), err
 }
+
+// Separate reports whether two directories exist and are on different file systems.
+func Separate(a, b string) bool {
+	var first, second unix.Stat_t
+	return unix.Stat(a, &first) == nil && unix.Stat(b, &second) == nil && first.Dev != second.Dev
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/cluster/logdir"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
@@ -55,6 +56,12 @@ func (s *survivor) open(ctx context.Context, copy string) (err error) {
 	if _, err := os.Stat(filepath.Join(s.dir, membership.IdentityFile)); err != nil {
 		return fmt.Errorf("not a data directory of Kahuna: %w", err)
 	}
+	if err := logdir.Check(s.dir); errors.Is(err, logdir.ErrMissing) {
+		s.warnings = append(s.warnings, fmt.Sprintf("%s has no log, so only its store was read. If its log volume survives, mount it at %s and recover again.",
+			s.dir, logdir.Path(s.dir)))
+	} else if err != nil {
+		return fmt.Errorf("%w; to recover from the store alone, make the log's directory an empty one", err)
+	}
 	s.copy = copy
 	if err := copyDataDir(ctx, s.dir, copy); err != nil {
 		return fmt.Errorf("cannot copy the directory: %w", err)
@@ -69,7 +76,7 @@ func (s *survivor) open(ctx context.Context, copy string) (err error) {
 	if s.store, err = storage.Open(storage.Options{Dir: filepath.Join(copy, "store"), Logger: zerolog.Nop()}); err != nil {
 		return fmt.Errorf("cannot open the store: %w; leave this directory out", err)
 	}
-	if s.log, err = wal.Open(wal.Options{Dir: filepath.Join(copy, "log"), SegmentBytes: 1 << 20, Logger: zerolog.Nop()}); err != nil {
+	if s.log, err = wal.Open(wal.Options{Dir: logdir.Path(copy), SegmentBytes: 1 << 20, Logger: zerolog.Nop()}); err != nil {
 		return fmt.Errorf("cannot open the log: %w; leave this directory out", err)
 	}
 	legacy, err := upgrade.LegacyNames(s.store, s.log, identity.Pinned())
@@ -236,11 +243,13 @@ func copyDataDir(ctx context.Context, from, to string) error {
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return err
 	}
-	for _, root := range []string{membership.IdentityFile, "store", "log", "groups"} {
+	for _, root := range []string{membership.IdentityFile, "store", logdir.Name, "groups"} {
 		err := fs.WalkDir(source, root, func(name string, d fs.DirEntry, err error) error {
 			switch {
 			case err != nil || ctx.Err() != nil:
 				return cmp.Or(err, ctx.Err())
+			case d.IsDir() && d.Name() == "lost+found": // Only root can read it.
+				return fs.SkipDir
 			case d.IsDir():
 				return os.Mkdir(filepath.Join(to, name), 0o700)
 			case filepath.Ext(name) == ".tmp": // Opening would delete it.

@@ -306,6 +306,9 @@ func (v *view) warn(r *Report) {
 			add("the files of node %s take %d of the %d memory mappings that its kernel allows, and the node stops at that limit; "+
 				"raise vm.max_map_count on its machine (see docs/operations/sizing.md)", n.Name, n.Mappings, n.MappingsMax)
 		}
+		if n.Up && n.LogVolume != nil && n.LogVolume.Full {
+			add("the log volume of %s is full, with %d bytes free; enlarge it (see docs/operations/log-volume.md)", n.Name, n.LogVolume.FreeBytes)
+		}
 		if n.Up && n.LogBlocked {
 			add("%s drops log lines, including audit entries; restart the program that reads its standard error", n.Name)
 		}

@@ -111,6 +111,13 @@ type Node struct {
 	Resources
 }
 
+// LogVolume describes a volume that holds a node's Raft log but not its store.
+type LogVolume struct {
+	FreeBytes int64 `json:"free_bytes"`
+	// Full is set if the log cannot grow.
+	Full bool `json:"full"`
+}
+
 // Resources describes the process of a node.
 type Resources struct {
 	Build          string `json:"build"`
@@ -129,6 +136,8 @@ type Resources struct {
 	CopiedBytes int64 `json:"copied_bytes,omitempty"`
 	// StopReason is why a node that was told to stop keeps serving, or "".
 	StopReason string `json:"stop_reason,omitempty"`
+	// LogVolume is nil unless the Raft log has a volume of its own.
+	LogVolume *LogVolume `json:"log_volume,omitempty"`
 	// LogBlocked is set while the node drops log lines.
 	LogBlocked bool `json:"log_blocked,omitempty"`
 	// HangingFiles are the settings, secrets and certificates that the node cannot finish reading.
