@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"io"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -46,6 +47,8 @@ type StateMachine interface {
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
+	// SetAll is Set and SetUint64 for several keys. After a crash, either all of them have changed or none.
+	SetAll(values map[string][]byte, numbers map[string]uint64) error
 }
 
 // GroupConfig configures one replica of a group.
@@ -99,12 +102,14 @@ type Status struct {
 	// Leader is set if this replica believes that it leads.
 	Leader bool
 	// Ready is set if the leader has applied all entries of earlier terms.
-	Ready      bool
-	LeaderID   string
-	LeaderAddr string
-	Term       uint64
-	Commit     uint64
-	Applied    uint64
+	Ready bool
+	// FirstCommit is how long a ready leader has taken to commit and apply the first entries of its term.
+	FirstCommit time.Duration
+	LeaderID    string
+	LeaderAddr  string
+	Term        uint64
+	Commit      uint64
+	Applied     uint64
 	// First and Last are the bounds of the log, or 0 if it is empty.
 	First, Last uint64
 	// Replicated is the index up to which a leader knows that all members have the log.

@@ -21,25 +21,26 @@ import (
 
 // node is one node of a test cluster. Its state machine and its log survive a stop.
 type node struct {
-	c             *cluster
-	id            string
-	dir           string
-	machine       *memoryMachine
-	log           *wal.Log
-	host          *Host
-	group         *Group
-	events        []string // leadership changes in order; guarded by mu
-	mu            sync.Mutex
-	inside        atomic.Int32
-	faults        atomic.Int32
-	slow          atomic.Pointer[chan struct{}] // OnLeader waits for it
-	writeTime     atomic.Int64                  // the time.Duration of a write of entries to the log
-	hang          atomic.Pointer[chan struct{}] // writes of entries to the log wait for it
-	refusal       atomic.Pointer[error]         // error that log writes return
-	onTerm        atomic.Pointer[func(uint64)]  // called before a term is stored
-	failVoteWrite atomic.Bool                   // makes storing a vote's candidate fail
-	tune          func(*GroupConfig)            // may be nil
-	piggyback     Piggyback
+	c         *cluster
+	id        string
+	dir       string
+	machine   *memoryMachine
+	log       *wal.Log
+	host      *Host
+	group     *Group
+	events    []string // leadership changes in order; guarded by mu
+	mu        sync.Mutex
+	inside    atomic.Int32
+	faults    atomic.Int32
+	slow      atomic.Pointer[chan struct{}] // OnLeader waits for it
+	writeTime atomic.Int64                  // the time.Duration of a write of entries to the log
+	hang      atomic.Pointer[chan struct{}] // writes of entries to the log wait for it
+	refusal   atomic.Pointer[error]         // error that log writes return
+	onTerm    atomic.Pointer[func(uint64)]  // called before a term is stored
+	keyTime   atomic.Int64                  // the time.Duration of a write of a term or vote
+	keys      *crashingKeys                 // wraps the log from the next start on; may be nil
+	tune      func(*GroupConfig)            // may be nil
+	piggyback Piggyback
 }
 
 type cluster struct {
@@ -83,7 +84,7 @@ func (n *node) start() {
 	}
 	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate, Piggyback: n.piggyback,
 		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
-		Logs:    func(group uint32) LogStore { return &faultyLog{LogStore: n.log.Group(group), n: n} },
+		Logs:    n.logStore,
 		OnFault: func(uint32, error) { n.faults.Add(1) }})
 	var bootstrap []Peer
 	if slices.ContainsFunc(n.c.peers, func(p Peer) bool { return p.ID == n.id }) {
@@ -99,6 +100,14 @@ func (n *node) start() {
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
+}
+
+func (n *node) logStore(group uint32) LogStore {
+	if n.keys != nil {
+		n.keys.LogStore = n.log.Group(group)
+		return n.keys
+	}
+	return &faultyLog{LogStore: n.log.Group(group), n: n}
 }
 
 // faultyLog is a log whose entry writes block on node.hang and fail with node.refusal.
@@ -121,17 +130,15 @@ func (h *faultyLog) StoreLogs(entries []*raft.Log) error {
 }
 
 func (h *faultyLog) SetUint64(key []byte, n uint64) error {
-	if f := h.n.onTerm.Load(); f != nil && string(key) == keyCurrentTerm {
-		(*f)(n)
-	}
-	return h.LogStore.SetUint64(key, n)
+	return h.SetAll(nil, map[string]uint64{string(key): n})
 }
 
-func (h *faultyLog) Set(key, value []byte) error {
-	if h.n.failVoteWrite.Load() && string(key) == keyLastVoteFor {
-		return errTest
+func (h *faultyLog) SetAll(values map[string][]byte, numbers map[string]uint64) error {
+	if f, term := h.n.onTerm.Load(), numbers[keyCurrentTerm]; f != nil && term != 0 {
+		(*f)(term)
 	}
-	return h.LogStore.Set(key, value)
+	time.Sleep(time.Duration(h.n.keyTime.Load()))
+	return h.LogStore.SetAll(values, numbers)
 }
 
 // Append, unlike that of the real log, does not order other writes after it.
@@ -785,37 +792,6 @@ func testHeartbeatAndVote(t *testing.T, c *cluster, meanwhile bool) {
 	if now := voter.group.Term(); now <= term || voter.group.ConfirmsTerm(term) {
 		t.Errorf("it has voted in term %d, and is in term %d", term+1, now)
 	}
-}
-
-// A replica crashes between storing the term and the candidate of a vote. It must not restart with
-// a vote in the new term for its previous candidate, which would be granted without comparing logs.
-func TestCrashWhileStoringVote(t *testing.T) {
-	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
-		l := c.leader()
-		l.propose("first")
-		c.caughtUp(l, c.nodes...)
-		voter, lacks, term := c.others(l)[0], c.others(l)[1], l.group.Term()
-		c.wires.isolate(lacks.id, true)
-		l.propose("second")
-		c.caughtUp(l, voter)
-		c.wires.isolate(voter.id, true)
-		if !voter.vote(lacks, term+1, term, 100) {
-			t.Fatal("it has not voted; the test is vacuous")
-		}
-		voter.failVoteWrite.Store(true)
-		if voter.vote(l, term+2, term, 100) {
-			t.Fatal("the vote was granted although its candidate was not stored")
-		}
-		voter.stop()
-		voter.failVoteWrite.Store(false)
-		voter.start()
-		if voter.vote(lacks, term+2, term, 1) {
-			t.Errorf("%s votes for %s, which lacks what was acknowledged", voter.id, lacks.id)
-		}
-		if !voter.vote(l, term+2, term, 100) {
-			t.Error("the replica no longer grants votes")
-		}
-	})
 }
 
 // Two of five voters are no quorum, so the leader must still reach another one.

@@ -20,12 +20,14 @@ import (
 // pre-vote itself, and passes Raft a TimeoutNow request if a quorum grants it. A voter that still
 // hears the leader refuses, so one follower cannot depose a healthy leader.
 //
-// A split vote would cost an election timeout. Three rules avoid it:
+// A split vote would cost an election timeout. Four rules avoid it:
 //
 //  1. The followers start one after another, in the order of their priority.
 //  2. A follower that grants a pre-vote postpones its own campaign.
 //  3. A follower that campaigns refuses the pre-votes of its rivals. Until it has won its own
 //     pre-vote, it gives way to a rival with a longer log, or with the same log and priority.
+//  4. A replica that has just voted refuses pre-votes while it knows no leader. Those that have
+//     queued behind the sync of its vote would otherwise depose the winner.
 //
 // The elector affects only when an election starts. Raft decides the election by its usual rules,
 // and its own timers remain as the fallback.
@@ -238,10 +240,20 @@ func (e *elector) confirm(req campaignRequest) bool {
 	return true
 }
 
+// justVoted reports whether the election of this replica's last vote needs more time, if the other
+// voters' disks are like its own. Their writes may first have to wait for a sync in progress.
+func (e *elector) justVoted() bool {
+	v := e.inst.group.store.log.lastVote.Load()
+	return v != nil && time.Since(v.cast) < e.timeout/4+2*min(v.took, e.timeout)
+}
+
 // grant reports whether this replica grants a pre-vote that Raft would grant, and postpones its own
 // campaign if so. One lock covers both steps, or two rivals could each give way to the other.
 func (e *elector) grant(m *raft.RequestPreVoteRequest) bool {
 	g := e.inst.group
+	if leader, _ := e.inst.raft.LeaderWithID(); leader == "" && e.justVoted() {
+		return false
+	}
 	sameLog := g.store.lastPosition() == logPosition{m.LastLogTerm, m.LastLogIndex}
 	e.mu.Lock()
 	defer e.mu.Unlock()

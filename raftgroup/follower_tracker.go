@@ -128,6 +128,16 @@ func (p *followerTracker) appendTime(addr raft.ServerAddress, term uint64) time.
 	return 0
 }
 
+// storeTime returns how long the last append of a term has taken, or 0 if it has failed.
+func (p *followerTracker) storeTime(addr raft.ServerAddress, term uint64) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if pace := p.of(addr).pace; pace.term == term && !pace.failed {
+		return pace.took
+	}
+	return 0
+}
+
 // recordSnapshot records that a follower has installed a snapshot.
 func (p *followerTracker) recordSnapshot(addr raft.ServerAddress, req *raft.InstallSnapshotRequest) {
 	p.mu.Lock()

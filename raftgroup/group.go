@@ -25,6 +25,8 @@ type Group struct {
 	instance atomic.Pointer[instance]
 	// ready is the term whose barrier has been applied, or 0.
 	ready atomic.Uint64
+	// firstCommit is the time.Duration that this barrier has taken.
+	firstCommit atomic.Int64
 	// yieldedTerm is the last term whose leadership this replica has tried to give up, or 0.
 	yieldedTerm atomic.Uint64
 	// abstaining is set while the state is being replaced. The replica then neither votes nor
@@ -60,6 +62,7 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 		appending:     cfg.OnAppend,
 		stored:        cfg.OnStored,
 		asyncAppender: g.asyncAppender,
+		expectVote:    g.expectedVote,
 		onLost:        (*instance).abort,
 		onDiverged:    g.restartAfterLogError,
 		leads:         func() bool { return leads(g.instance.Load()) != 0 },
@@ -154,6 +157,7 @@ func (g *Group) Status() Status {
 	s.Leader = serves(inst) != 0
 	s.Term = inst.raft.CurrentTerm()
 	s.Ready = s.Leader && g.ready.Load() == s.Term
+	s.FirstCommit = time.Duration(g.firstCommit.Load())
 	s.Commit = inst.raft.CommitIndex()
 	s.Peers = peersOf(inst.configuration())
 	if s.Leader {

@@ -9,12 +9,13 @@ import (
 )
 
 // groupTransport adds the leader's side of replication to a transport: stepping down, delayed
-// batches, sending ahead, resending and waiting for the unstable log.
+// batches, sending ahead, resending and waiting for the unstable log. It also lets a candidate wait for slow voters.
 type groupTransport struct {
 	*transport
 	g       *Group
 	speeds  followerSpeeds
 	flights flightTable
+	ballot  ballot
 	// resending is set while resend is scheduled or running.
 	resending atomic.Bool
 	// snapshots counts the snapshots that are being sent.
@@ -41,6 +42,7 @@ func (t *groupTransport) AppendEntries(
 	case len(req.Entries) == 0:
 		return t.appendWith(send, to, req, resp)
 	case len(flights) == 0:
+		t.joinBarrier(req)
 		t.fillAppend(to, req)
 		t.delayNonQuorum(to, req)
 		t.speeds.begin(string(to), time.Now())

@@ -31,8 +31,14 @@ type groupLog struct {
 	truncated  atomic.Bool
 	leads      func() bool
 	onDiverged func()
-	// voteTerm is the term of the vote that Raft is about to store. See Set.
+	// voteTerm is the term of the vote that Raft is about to store. See votes.go.
 	voteTerm uint64
+	// expectVote is Group.expectedVote. It may be nil.
+	expectVote func(term uint64) []byte
+	// expected is the vote that is durable although Raft has not cast it. Like voteTerm, it belongs to Raft's main goroutine.
+	expected vote
+	// lastVote is the last vote that Raft has cast since the log was opened, or nil.
+	lastVote atomic.Pointer[vote]
 	// termMu is held for writing while a newer term is stored.
 	termMu sync.RWMutex
 }
@@ -163,40 +169,6 @@ func (l *groupLog) DeleteRange(low, high uint64) error {
 	return l.LogStore.DeleteRange(low, high)
 }
 
-// Set stores a key after the unstable log is durable or known to be lost. In the latter case the
-// instance is already disconnected.
-//
-// Raft stores the term of a vote first and the candidate second. A crash in between would leave a
-// vote in the new term for the previous candidate, which Raft would grant without comparing logs.
-// Set therefore stores the term last. Until then the vote belongs to an old term, and there is none
-// in the new one.
-func (l *groupLog) Set(key, val []byte) error {
-	_ = l.unstable.flush()
-	err := l.LogStore.Set(key, val)
-	if err != nil || string(key) != keyLastVoteFor || l.voteTerm == 0 {
-		return err
-	}
-	return l.LogStore.SetUint64([]byte(keyLastVoteTerm), l.voteTerm)
-}
-
-// SetUint64 is like Set for an integer. It defers the term of a vote until Set stores the
-// candidate.
-func (l *groupLog) SetUint64(key []byte, n uint64) error {
-	if string(key) == keyLastVoteTerm {
-		l.voteTerm = n
-		return nil
-	}
-	_ = l.unstable.flush()
-	if string(key) == keyCurrentTerm {
-		if now, err := l.currentTerm(); err == nil && now == n {
-			return nil // Raft's heartbeat handler stores the unchanged term while HoldTerm holds termMu.
-		}
-		l.termMu.Lock()
-		defer l.termMu.Unlock()
-	}
-	return l.LogStore.SetUint64(key, n)
-}
-
 // bounds returns the first and last index, or zeros if the log is empty.
 func (l *groupLog) bounds() (first, last uint64, err error) {
 	if first, err = l.FirstIndex(); err == nil {
@@ -213,31 +185,6 @@ func (l *groupLog) drop() error {
 		return err
 	}
 	return l.DeleteRange(first, last)
-}
-
-// currentTerm returns the stored term, or 0.
-func (l *groupLog) currentTerm() (uint64, error) {
-	term, err := l.GetUint64([]byte(keyCurrentTerm))
-	if err != nil && err.Error() == "not found" { // hashicorp/raft prescribes this text.
-		return 0, nil
-	}
-	return term, err
-}
-
-// These are the keys under which hashicorp/raft stores its term and its latest vote.
-const (
-	keyCurrentTerm  = "CurrentTerm"
-	keyLastVoteTerm = "LastVoteTerm"
-	keyLastVoteFor  = "LastVoteCand"
-)
-
-// raiseTerm stores the term if it is higher than the current one.
-func (l *groupLog) raiseTerm(to uint64) error {
-	term, err := l.currentTerm()
-	if err != nil || term >= to {
-		return err
-	}
-	return l.SetUint64([]byte(keyCurrentTerm), to)
 }
 
 // bootstrap writes the initial configuration entry. Unlike raft.BootstrapCluster it writes the

@@ -43,6 +43,10 @@ func (b *brokenLog) SetUint64(key []byte, n uint64) error {
 	return b.InmemStore.SetUint64(key, n)
 }
 
+func (b *brokenLog) SetAll(values map[string][]byte, numbers map[string]uint64) error {
+	return setEach(b, values, numbers)
+}
+
 func newMemoryLog() (*brokenLog, *groupLog) {
 	b := &brokenLog{InmemStore: raft.NewInmemStore()}
 	return b, &groupLog{LogStore: b, voters: &voters{self: "a"}, leads: func() bool { return false }}
@@ -102,15 +106,14 @@ func TestFailedWriteDiverges(t *testing.T) {
 	}
 }
 
-// The term of a vote is stored only after its candidate.
-func TestVoteTermIsStoredLast(t *testing.T) {
+// The term of a vote is stored only with its candidate.
+func TestVoteTermWaitsForItsCandidate(t *testing.T) {
 	b, l := newMemoryLog()
 	_ = b.SetUint64([]byte(keyLastVoteTerm), 2)
 	for i, step := range []struct {
 		write func() error
 		want  uint64
 	}{
-		{func() error { return l.Set([]byte(keyLastVoteFor), []byte("b")) }, 2},
 		{func() error { return l.SetUint64([]byte(keyLastVoteTerm), 5) }, 2},
 		{func() error { return l.Set([]byte(keyDiscardedEnd), nil) }, 2},
 		{func() error { return l.Set([]byte(keyLastVoteFor), []byte("c")) }, 5},

@@ -145,7 +145,23 @@ func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntries
 	case heartbeatNoGroup:
 		return errNoGroup
 	}
-	return t.send(kindAppend, to, req, resp)
+	return t.resendHeartbeat(to, *req, resp)
+}
+
+// resendHeartbeat sends a heartbeat to the main loop of a follower that has asked for it. The follower
+// may first have to store the term, and a new leader that waited for a slow disk would lose its lease.
+// After a short wait, the follower's request therefore counts as a contact, though not as a success.
+// No read or commit relies on contacts.
+func (t *transport) resendHeartbeat(to raft.ServerAddress, req raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sent := t.launch(to, req)
+	select {
+	case <-sent.done:
+		*resp = sent.resp
+		return sent.err
+	case <-time.After(t.mux.heartbeats.gap / 2):
+		*resp = raft.AppendEntriesResponse{Term: req.Term}
+		return nil
+	}
 }
 
 // sendHeartbeats sends a batch: kind, header, then group (4 bytes) and term (8 bytes) of each

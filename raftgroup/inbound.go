@@ -196,6 +196,10 @@ func (t *transport) processElection(ctx context.Context, command any) raft.RPCRe
 	}
 	acceptUnknownCandidate(t.state, command)
 	t.bypassSilentLeader(command)
+	if m, ok := command.(*raft.RequestVoteRequest); ok {
+		t.voteRequest.Store(m)
+		defer t.voteRequest.Store(nil)
+	}
 	r := t.deliver(ctx, raft.RPC{Command: command})
 	e := t.elector.Load()
 	if resp, ok := r.Response.(*raft.RequestPreVoteResponse); ok && resp.Granted && e != nil {

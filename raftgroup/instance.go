@@ -31,6 +31,10 @@ type instance struct {
 	held bool
 	// reloading serializes changes of Raft's timeouts.
 	reloading sync.Mutex
+	// reloads counts the calls of setElectionTimeout, and may wrap. It is guarded by reloading.
+	reloads uint8
+	// transferExtra is the time.Duration by which the last transfer has extended the election timeout.
+	transferExtra atomic.Int64
 }
 
 func (g *Group) raftConfig() *raft.Config {
@@ -86,7 +90,7 @@ func (g *Group) start() error {
 		return false // Raft calls the filter synchronously, so no channel is needed.
 	}))
 	if v := g.voters.load(); !held && v.self && v.quorum == 1 {
-		inst.campaign() // A single voter has no leader to wait for.
+		inst.checkTimers() // A single voter has no leader to wait for.
 	}
 	return nil
 }
@@ -104,13 +108,14 @@ func (g *Group) mustNotCampaign() bool {
 // It is meant for a newly created group and has no effect otherwise.
 func (g *Group) Campaign() {
 	if inst := g.instance.Load(); inst != nil && !g.mustNotCampaign() {
-		inst.campaign()
+		inst.checkTimers()
 	}
 }
 
-// campaign lengthens the heartbeat timeout and shortens it again. That makes Raft check at once
-// when it last heard from a leader. The library has no call to start a pre-vote.
-func (i *instance) campaign() {
+// checkTimers lengthens the heartbeat timeout and shortens it again. That makes a follower check at
+// once when it last heard from a leader, and a candidate read its election timeout. The library has
+// no call to start a pre-vote or to restart a timer.
+func (i *instance) checkTimers() {
 	i.reloading.Lock()
 	defer i.reloading.Unlock()
 	normal := i.raft.ReloadableConfig()

@@ -96,6 +96,7 @@ func leads(inst *instance) uint64 {
 // becomeReady waits until a barrier of the term is applied. It returns false if the term ended
 // first or Raft rejected the barrier.
 func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
+	began := time.Now()
 	if err := inst.barrier(); err != nil {
 		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			inst.refusedByTransfer()
@@ -107,6 +108,7 @@ func (w *leaderWatcher) becomeReady(inst *instance, term uint64) bool {
 	}
 	inst.refusingSince.Store(nil)
 	w.group.voters.reset(inst.configuration)
+	w.group.firstCommit.Store(int64(time.Since(began)))
 	w.group.ready.Store(term)
 	w.group.leaderChanged()
 	return true

@@ -28,6 +28,7 @@ func newRaftLogger(to zerolog.Logger, refusals *rate.Sometimes) hclog.Logger {
 var routineMessages = map[string]bool{
 	"heartbeat timeout reached, starting election":      true,
 	"Election timeout reached, restarting election":     true,
+	"duplicate requestVote from":                        true,
 	"failed to contact":                                 true,
 	"failed to heartbeat to":                            true,
 	"failed to appendEntries to":                        true,

@@ -96,7 +96,7 @@ func (g *Group) proposer() (*instance, error) {
 }
 
 // TransferLeadership transfers leadership to another voter. Proposals are rejected meanwhile, for
-// at most ElectionTimeout. After an error the transfer has not happened, but may still complete.
+// a time that allowForTransfer limits. After an error the transfer has not happened, but may still complete.
 func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	inst, err := g.proposer()
 	if err != nil {
@@ -113,6 +113,8 @@ func (g *Group) TransferLeadership(ctx context.Context, toID string) error {
 	if err := inst.transfers.begin(toID); err != nil {
 		return err
 	}
+	inst.allowForTransfer(raft.ServerAddress(peers[i].Addr))
+	defer inst.setElectionTimeout(0)
 	g.yieldedTerm.Store(inst.raft.CurrentTerm())
 	err = await(ctx, inst, inst.raft.LeadershipTransferToServer(raft.ServerID(toID), raft.ServerAddress(peers[i].Addr)))
 	inst.transfers.end(toID, err)

@@ -170,7 +170,7 @@ func (g *Group) commitIn(term uint64) uint64 {
 }
 
 // launch sends an append without waiting for the response.
-func (t *groupTransport) launch(to raft.ServerAddress, req raft.AppendEntriesRequest) *flight {
+func (t *transport) launch(to raft.ServerAddress, req raft.AppendEntriesRequest) *flight {
 	f := &flight{req: req, sent: time.Now(), done: make(chan struct{})}
 	send := func() {
 		defer close(f.done)

@@ -12,7 +12,8 @@ const DefaultHeartbeatTimeout = time.Second
 type Timing struct {
 	// HeartbeatTimeout is how long a follower waits for its leader before it campaigns.
 	HeartbeatTimeout time.Duration
-	// ElectionTimeout: an election is repeated after one to two of these. The default is 1 s.
+	// ElectionTimeout: an election is repeated after one to two of these, unless votes are
+	// outstanding (workaround_candidate.go). The default is 1 s.
 	ElectionTimeout time.Duration
 	// LeaseTimeout is how long a leader may lack a quorum before it steps down. Reads never rely on
 	// it. The default and the maximum is HeartbeatTimeout.

@@ -26,6 +26,8 @@ type transport struct {
 	followers followerTracker
 	// elector is nil until Raft runs.
 	elector atomic.Pointer[elector]
+	// voteRequest is the vote request that is being passed to Raft, or nil.
+	voteRequest atomic.Pointer[raft.RequestVoteRequest]
 
 	// tasks holds the queue's goroutine, the heartbeats that Raft is handling and the appends that were
 	// sent ahead. ctx is its context.

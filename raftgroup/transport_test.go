@@ -129,7 +129,7 @@ func TestHeartbeatPassesARaftThatIsBusy(t *testing.T) {
 		if beats != 2 || time.Since(start) > 2*r.mux.heartbeats.gap {
 			t.Errorf("%d heartbeats after %v", beats, time.Since(start))
 		}
-		if err := r.AppendEntries("a", self, beat(6), &resp); !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrRemote) || beats != 2 {
+		if err := r.AppendEntries("a", self, beat(6), &resp); err != nil || resp.Success || beats != 2 {
 			t.Errorf("a newer term went past a busy main loop: %v", err)
 		}
 	})
@@ -176,7 +176,7 @@ func TestFullQueueAnswersAtOnceAndHoldsUpNoOtherGroup(t *testing.T) {
 func TestCallEndsWithItsDeadline(t *testing.T) {
 	withTransport(t, func(t *testing.T, r *transportFixture) {
 		start := time.Now()
-		err := r.AppendEntries("a", self, beat(1), &raft.AppendEntriesResponse{})
+		err := r.send(kindAppend, self, beat(1), &raft.AppendEntriesResponse{})
 		if err == nil || time.Since(start) != callTimeout {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}

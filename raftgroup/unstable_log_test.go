@@ -153,6 +153,10 @@ type heldLog struct {
 	held []func(error)
 }
 
+func (h *heldLog) SetAll(values map[string][]byte, numbers map[string]uint64) error {
+	return setEach(h, values, numbers)
+}
+
 func (h *heldLog) Append(entries []*raft.Log, ended func(error)) error {
 	h.held = append(h.held, func(err error) {
 		if err == nil {

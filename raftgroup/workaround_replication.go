@@ -83,3 +83,24 @@ func (t *groupTransport) fillAppend(to raft.ServerAddress, req *raft.AppendEntri
 		req.Entries = entries
 	}
 }
+
+// barrierWaitMax limits the wait in joinBarrier. The barrier usually follows within microseconds.
+const barrierWaitMax = 5 * time.Millisecond
+
+// joinBarrier extends a request that ends with a new leader's no-op entry by the barrier of
+// becomeReady, so that the follower stores both with one sync. Raft has no call to wait for the
+// no-op entry itself. It could have sent the same request a moment later.
+func (t *groupTransport) joinBarrier(req *raft.AppendEntriesRequest) {
+	last := req.Entries[len(req.Entries)-1]
+	if last.Type != raft.LogNoop || last.Term != req.Term {
+		return
+	}
+	added := t.g.store.log.unstable.nextAdd()
+	if end, _ := t.g.store.log.LastIndex(); end == last.Index {
+		select {
+		case <-added:
+		case <-time.After(barrierWaitMax):
+		}
+	}
+	t.extend(req)
+}

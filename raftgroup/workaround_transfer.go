@@ -15,9 +15,23 @@ import (
 func (i *instance) refusedByTransfer() {
 	i.refusingSince.CompareAndSwap(nil, new(time.Now()))
 	first := i.refusingSince.Load()
-	if first != nil && time.Since(*first) > 2*i.group.host.cfg.Timing.ElectionTimeout {
+	step := i.group.host.cfg.Timing.ElectionTimeout + time.Duration(i.transferExtra.Load())
+	if first != nil && time.Since(*first) > 2*step {
 		i.requestRestart()
 	}
+}
+
+// transferAppends is the number of appends for which each step of a transfer allows.
+const transferAppends = 3
+
+// allowForTransfer extends Raft's election timeout, which limits both steps of a transfer: the voter
+// catches up, and then stores its vote. A leader that resumed its writes during the second step
+// would make the voter lose the election, and be deposed all the same.
+func (i *instance) allowForTransfer(to raft.ServerAddress) {
+	took := i.transport.followers.storeTime(to, i.raft.CurrentTerm())
+	extra := transferAppends * min(took, i.group.host.cfg.Timing.ElectionTimeout)
+	i.transferExtra.Store(int64(extra))
+	i.setElectionTimeout(extra)
 }
 
 // transferRequest is a TimeoutNow request with its sender's term. Raft's own request has none, so a late

@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -226,14 +228,34 @@ func (g *Group) DeleteRange(low, high uint64) error {
 
 // Set stores a key and returns when it is durable. It does not retain its arguments.
 func (g *Group) Set(key, val []byte) error {
-	if len(key) > maxKeyBytes {
-		return fmt.Errorf("%w: key of %d bytes, limit %d", ErrTooLarge, len(key), maxKeyBytes)
+	return g.SetAll(map[string][]byte{string(key): val}, nil)
+}
+
+// SetAll is Set and SetUint64 for several keys. They share a batch, so they take one sync, and a
+// crash leaves either all of them or none.
+func (g *Group) SetAll(values map[string][]byte, numbers map[string]uint64) error {
+	all := map[string][]byte{}
+	maps.Copy(all, values)
+	for key, n := range numbers {
+		all[key] = binary.LittleEndian.AppendUint64(nil, n)
 	}
-	b, err := g.log.begin(recordHeaderBytes + 2 + len(key) + len(val))
+	if len(all) == 0 {
+		return g.log.usable()
+	}
+	size := 0
+	for key, val := range all {
+		if len(key) > maxKeyBytes {
+			return fmt.Errorf("%w: key of %d bytes, limit %d", ErrTooLarge, len(key), maxKeyBytes)
+		}
+		size += recordHeaderBytes + 2 + len(key) + len(val)
+	}
+	b, err := g.log.begin(size)
 	if err != nil {
 		return err
 	}
-	b.addSet(g, string(key), append([]byte(nil), val...))
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		b.addSet(g, key, append([]byte(nil), all[key]...))
+	}
 	g.log.end(b)
 	return b.wait(true)
 }

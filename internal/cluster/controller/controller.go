@@ -43,7 +43,7 @@ type Config struct {
 	Limits         placement.Limits
 	KeepLeaders    bool // skip the planned leadership transfers and the handover loop
 	RequestTimeout time.Duration
-	// ElectionTimeout is the time that Raft allows for a transfer.
+	// ElectionTimeout is the least time that Raft allows for a transfer.
 	ElectionTimeout time.Duration
 	Clock           clock.Clock
 	Logger          zerolog.Logger
