@@ -408,7 +408,7 @@ func (m *Manager) watchRemoval(ctx context.Context) {
 			continue
 		}
 		since = m.cfg.Clock.Mono()
-		if err := m.register(ctx); errors.Is(err, placement.ErrRemoved) {
+		if err := m.registerIfChanged(ctx); errors.Is(err, placement.ErrRemoved) {
 			m.cfg.OnFatal(err)
 			return
 		}
@@ -424,6 +424,21 @@ func (m *Manager) outsideMeta() bool {
 	}
 	peers := r.Group().Status().Peers
 	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p raftgroup.Peer) bool { return p.ID == m.cfg.Self.ID })
+}
+
+// registerIfChanged is register, unless the cluster state already describes this node. After a slow
+// election, a needless write would delay the new leader's timestamp bound, for which all clients wait.
+func (m *Manager) registerIfChanged(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
+	defer cancel()
+	s, _, err := m.cfg.Meta.State(limited)
+	if err != nil || s == nil {
+		return err
+	}
+	if known := s.Node(m.cfg.Self.ID); known != nil && known.Status != placement.Left && sameNode(*known, m.cfg.Self) {
+		return nil
+	}
+	return m.register(ctx)
 }
 
 // register writes this node to the cluster state. It returns placement.ErrRemoved for a removed

@@ -44,7 +44,7 @@ type oracle struct {
 	last  op.Timestamp // The last allocated timestamp.
 	bound op.Timestamp // The bound in the log.
 	reach reach        // How far ahead the oracle sets the bound.
-	// raiseTook is how long the last proposal of a bound in this term has taken.
+	// raiseTook is how long the last proposal of a bound in this term has taken, or else the first commit.
 	raiseTook time.Duration
 	time      timeBase
 	// stepOrigin is the origin above which this node's wall clock has stepped forward since the last poll.
@@ -91,6 +91,9 @@ type leadership struct {
 	highWater op.Timestamp  // No earlier leader has returned a higher timestamp.
 	origin    time.Duration // The origin of cluster time, unless the high-water mark is ahead of it.
 	reach     reach
+	// commitTook is how long the first commit of the term has taken. On slow disks, a first bound at the least
+	// distance would have passed by the time that it commits.
+	commitTook time.Duration
 }
 
 // lead starts allocating above the high-water mark.
@@ -101,7 +104,7 @@ func (o *oracle) lead(l leadership) error {
 	if err := o.checkJump(l.bound, l.origin+mono); err != nil {
 		return err
 	}
-	o.term, o.bound, o.reach, o.raiseTook = l.term, l.bound, l.reach, 0
+	o.term, o.bound, o.reach, o.raiseTook = l.term, l.bound, l.reach, l.commitTook
 	o.revokeLocked()
 	o.last = l.highWater
 	o.time = timeBase{origin: max(l.origin, timeOf(l.highWater)-mono), since: mono}

@@ -477,3 +477,22 @@ func TestOracleProposesOneBoundAtATime(t *testing.T) {
 		}
 	})
 }
+
+// A leader whose first commit was slow sets its first bound far enough ahead to outlast the proposal.
+func TestFirstBoundAllowsForSlowCommits(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *steppedClock) {
+		const commit = 3 * time.Second
+		b := &bound{}
+		b.takes.Store(int64(commit))
+		o := newOracle(c, b)
+		defer o.close()
+		err := o.lead(leadership{term: 2, origin: wallOrigin(c).low, reach: reach{least: 2 * time.Second, most: slowBoundAhead}, commitTook: commit})
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := o.Next(t.Context(), 1); err != nil || time.Since(began) > commit {
+			t.Errorf("the first timestamp took %v, want %v: %v", time.Since(began), commit, err)
+		}
+	})
+}

@@ -94,7 +94,11 @@ func (s *Service) succeed(ctx context.Context, term uint64, past predecessor, po
 		}
 	}
 	defer s.deps.Routes.LeaderChanged(fsm.Meta)
-	if err := s.oracle.lead(leadership{term: term, bound: past.bound, highWater: past.highWater, origin: origin, reach: s.reach()}); err != nil {
+	start := leadership{term: term, bound: past.bound, highWater: past.highWater, origin: origin, reach: s.reach()}
+	if r := s.local.replica(fsm.Meta); r != nil {
+		start.commitTook = r.Group().Status().FirstCommit
+	}
+	if err := s.oracle.lead(start); err != nil {
 		return err
 	}
 	s.logGap(past.bound, origin+s.deps.Clock.Mono())
