@@ -27,6 +27,8 @@ type impairment struct {
 	name string
 	// zones has a letter for the zone of each node. The default is three nodes in three zones.
 	zones string
+	// partitions is the number of partitions. The default is trialPartitions.
+	partitions int
 	// settings holds pairs of a name and a value.
 	settings []string
 	// prepare, if not nil, runs before the clients start.
@@ -55,7 +57,8 @@ const (
 // trial is one run of an impairment on whole servers with the default timing, in virtual time.
 type trial struct {
 	*simulated
-	members []*member
+	members    []*member
+	partitions int
 	// faults ends when the faults are healed, and recurring has the goroutines that repeat them.
 	faults    context.Context
 	recurring sync.WaitGroup
@@ -70,19 +73,20 @@ type member struct {
 	excused bool
 
 	mu       sync.Mutex
-	renewed  [trialPartitions]time.Time // when the lock in each partition was last renewed
-	outage   time.Duration              // the longest time without a renewal, less trialPause
-	watchLag time.Duration              // the longest time from the reply to a write until its watcher had it
-	refusals []error                    // of writes
+	renewed  []time.Time   // when the lock in each partition was last renewed
+	outage   time.Duration // the longest time without a renewal, less trialPause
+	watchLag time.Duration // the longest time from the reply to a write until its watcher had it
+	refusals []error       // of writes
 }
 
 func (row impairment) run(test *testing.T) {
 	zones := cmp.Or(row.zones, "abc")
-	cfg := configWith(test, append([]string{"partitions", fmt.Sprint(trialPartitions), "memtable-bytes", "16MiB"}, row.settings...)...)
+	partitions := cmp.Or(row.partitions, trialPartitions)
+	cfg := configWith(test, append([]string{"partitions", fmt.Sprint(partitions), "memtable-bytes", "16MiB"}, row.settings...)...)
 	simulate(test, cfg, 0, func(s *simulated) {
-		t := &trial{simulated: s}
+		t := &trial{simulated: s, partitions: partitions}
 		for range zones {
-			t.members = append(t.members, new(member))
+			t.members = append(t.members, &member{renewed: make([]time.Time, partitions)})
 		}
 		s.tune = func(i int, c *node.Config) {
 			c.Zone, c.DiskReserveBytes, c.Log.SegmentBytes = zones[i:i+1], diskReserve, 2<<20
@@ -123,14 +127,14 @@ func (t *trial) boot(i int) {
 	t.members[i].listener.Store(t.servers[i].clients)
 }
 
-// awaitBalance waits until each partition has a leader of its own, and nothing moves any more.
+// awaitBalance waits until the leaders of the partitions are spread over the nodes, and nothing moves any more.
 func (t *trial) awaitBalance() {
 	t.Wait(func() error {
 		t.WaitPlaced()
 		before := t.replicas()
 		elections := t.watch(3 * time.Second)
 		leaders := t.leaders()[1:]
-		if elections > 0 || !slices.Equal(before, t.replicas()) || len(slices.Compact(slices.Sorted(slices.Values(leaders)))) < trialPartitions {
+		if elections > 0 || !slices.Equal(before, t.replicas()) || len(slices.Compact(slices.Sorted(slices.Values(leaders)))) < min(t.partitions, len(t.members)) {
 			return fmt.Errorf("the leaders are %v after %d elections", leaders, elections)
 		}
 		return nil
@@ -237,7 +241,7 @@ func (t *trial) options(nodes ...int) client.Options {
 
 // names returns a name in each partition.
 func (t *trial) names(prefix string) []string {
-	names := make([]string, trialPartitions)
+	names := make([]string, t.partitions)
 	for k := 0; slices.Contains(names, ""); k++ {
 		name := fmt.Sprint(prefix, ".", k)
 		names[t.Nodes[len(t.members)-1].Router().Partition(op.Key([]byte(name)))-1] = name
@@ -301,8 +305,8 @@ func (m *member) takeOutage() time.Duration {
 func (t *trial) count(ctx context.Context, i int, counters []string) {
 	c, m := client.New(t.options(i)), t.members[i]
 	defer c.Close()
-	var acked, uncertain, last [trialPartitions]int64
-	for k := 0; clock.Pause(ctx, trialPause); k = (k + 1) % trialPartitions {
+	acked, uncertain, last := map[int]int64{}, map[int]int64{}, map[int]int64{}
+	for k := 0; clock.Pause(ctx, trialPause); k = (k + 1) % t.partitions {
 		reply, err := c.Do(ctx, "INCR", counters[k])
 		if err != nil {
 			if !client.Unchanged(err) {
@@ -332,7 +336,7 @@ func (t *trial) follow(ctx context.Context, pool *client.Pool, i int) {
 		written := make(chan time.Time)
 		go func() {
 			for clock.Pause(ctx, 3*trialPause) {
-				if _, err := pool.Do(ctx, "SET", fmt.Sprint(prefix, "{", keys[k%trialPartitions], "}", k), "v", "NX"); err == nil {
+				if _, err := pool.Do(ctx, "SET", fmt.Sprint(prefix, "{", keys[k%t.partitions], "}", k), "v", "NX"); err == nil {
 					break
 				}
 			}
@@ -374,7 +378,7 @@ func (t *trial) others(except ...int) (nodes []int) {
 
 // leaders returns the leader of each group in its highest term, or -1. The meta group is the first.
 func (t *trial) leaders() (leaders []int) {
-	for id := range uint32(trialPartitions + 1) {
+	for id := range uint32(t.partitions + 1) {
 		leader, term := -1, uint64(0)
 		for i, n := range t.Nodes {
 			if n == nil || n.Replica(id) == nil {
@@ -399,7 +403,7 @@ func (t *trial) chiefs() (meta, other int) {
 func (t *trial) replicas() []int {
 	counts := make([]int, len(t.members))
 	for i := range counts {
-		for id := range uint32(trialPartitions) {
+		for id := range uint32(t.partitions) {
 			if t.Nodes[i] != nil && t.Nodes[i].Replica(id+1) != nil {
 				counts[i]++
 			}
@@ -426,7 +430,7 @@ func (t *trial) watch(d time.Duration) (changes int) {
 // expectChanges lets d pass, and fails the test if the groups change their leaders more often than most times each.
 func (t *trial) expectChanges(d time.Duration, most int) {
 	t.t.Helper()
-	if changes := t.watch(d); changes > most*(trialPartitions+1) {
+	if changes := t.watch(d); changes > most*(t.partitions+1) {
 		t.t.Errorf("leaders changed %d times within %v, want at most %d for each group", changes, d, most)
 	}
 }
