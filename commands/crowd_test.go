@@ -16,6 +16,10 @@ func TestCrowdIsDisconnectedGradually(t *testing.T) {
 			idle := r.blocking(0)
 			idle.s.Conn.TLS = true
 			idle.serve("LOCK a holder 60000")
+			whole := r.blocking(-1)
+			whole.s.Conn.TLS = true
+			whole.serve("LOCK a unsliced 60000 WAIT 30000")
+			defer whole.disconnect()
 			var waiters []*blocking // The first has no TLS.
 			for i := range 1 + excess + handshakesAtOnce {
 				if i <= 1+handshakesAtOnce && len(r.Crowd()) > 0 {
@@ -23,11 +27,12 @@ func TestCrowdIsDisconnectedGradually(t *testing.T) {
 				}
 				b := r.blocking(int64(i + 1))
 				b.s.Conn.TLS = i > 0
-				b.serve("LOCK a waiter 60000 WAIT 30000")
+				b.serve("LOCK a waiter 60000 WAIT 30000 KEEP")
 				defer b.disconnect()
 				waiters = append(waiters, b)
 			}
-			go r.Crowd().Disconnect(t.Context(), limit)
+			r.Crowd().Disconnect(t.Context(), limit, func() bool { return false })
+			go r.Crowd().Disconnect(t.Context(), limit, func() bool { return true })
 			for step := 1; step <= 2*excess; step++ {
 				synctest.Wait()
 				for i, b := range waiters {

@@ -38,7 +38,9 @@ func (h *Handler) SetCutOff(cutOff bool) {
 			continue
 		}
 		s.cutOff.due.Store(true)
-		s.block.disconnect(errCutOff)
+		if b := s.block.blocked.Load(); b != nil && !b.bindsLeases {
+			b.ctx.cancel(errCutOff)
+		}
 		if s.Conn.Wake != nil {
 			s.Conn.Wake()
 		}

@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"fmt"
+	"bytes"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,7 +23,7 @@ func TestCrowdLeavesOnlyForOtherNodes(t *testing.T) {
 				go func() {
 					session := k.handler.Load().Open(command.Conn{ID: int64(1000 + i), TLS: true})
 					defer session.Close()
-					wait := []commands.Request{{Args: [][]byte{[]byte("BLPOP"), fmt.Append(nil, i), []byte("5")}}}
+					wait := []commands.Request{{Args: bytes.Fields([]byte("KWATCH OPEN"))}, {Args: bytes.Fields([]byte("KWATCH READ 5000"))}}
 					if !session.Serve(s.t.Context(), wait, &resp.Writer{}) {
 						closed.Add(1)
 					}
