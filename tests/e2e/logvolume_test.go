@@ -117,7 +117,10 @@ func TestLogVolumeProcedures(t *testing.T) {
 	if out := sh.Run("kahuna recover DATA --data-dir store-only"); !strings.Contains(out, "has no log") {
 		t.Errorf("recover does not report the missing log: %s", out)
 	}
-	sh.Run("cp -a outdated/. DATA/log")
+	if out, err := sh.Try("rmdir DATA/log; kahuna recover DATA --data-dir wrong"); err == nil || !strings.Contains(out, "create an empty directory") {
+		t.Errorf("recover without a log directory gives no advice: %s", out)
+	}
+	sh.Run("cp -a outdated DATA/log")
 	refuses("is an outdated copy")
 	if out, err := sh.Try("kahuna recover DATA --data-dir wrong"); err == nil {
 		t.Errorf("recover accepts an outdated log: %s", out)

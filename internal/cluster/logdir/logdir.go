@@ -25,7 +25,7 @@ const Name = "log"
 // ErrMissing means that a member of a cluster has no log.
 var ErrMissing = errors.New("the Raft log is missing")
 
-const advice = "mount this node's log volume there; if its log is lost, replace the node (docs/operations/log-volume.md)"
+const advice = "mount this node's log volume there; if its log is lost, empty the data directory and replace the node (docs/operations/log-volume.md)"
 
 // Path returns the directory of the log.
 func Path(dataDir string) string { return filepath.Join(dataDir, Name) }

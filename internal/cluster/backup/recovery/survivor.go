@@ -57,6 +57,9 @@ func (s *survivor) open(ctx context.Context, copy string) (err error) {
 		return fmt.Errorf("not a data directory of Kahuna: %w", err)
 	}
 	if err := logdir.Check(s.dir); errors.Is(err, logdir.ErrMissing) {
+		if _, err := os.Stat(logdir.Path(s.dir)); err != nil {
+			return fmt.Errorf("%w; mount the log volume, or create an empty directory there to recover from the store alone", err)
+		}
 		s.warnings = append(s.warnings, fmt.Sprintf("%s has no log, so only its store was read. If its log volume survives, mount it at %s and recover again.",
 			s.dir, logdir.Path(s.dir)))
 	} else if err != nil {
