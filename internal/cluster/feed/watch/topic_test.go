@@ -58,7 +58,7 @@ const start op.Timestamp = 1 << 40
 func withTopic(t *testing.T, test func(f *scriptedFeed)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &scriptedFeed{t: t, reads: make(chan op.Timestamp, 10), pages: make(chan op.Result)}
-		s := &Service{router: f, ctx: t.Context()}
+		s := &Service{router: f, ctx: t.Context(), turns: newTurns()}
 		f.g = &topic{s: s, wake: make(chan struct{}, 1), at: start, quietSince: start, watchers: map[*watcher]struct{}{}}
 		s.topics = map[query]*topic{{}: f.g}
 		go func() {

@@ -3,7 +3,7 @@ package watch
 // roundsMax is how many rounds of each kind run at a time. Fewer would slow a failover between distant nodes.
 const roundsMax = 1024
 
-// turns limits the concurrent rounds of a node's topics. A new leader or one large transaction makes thousands of
+// turns limits the concurrent reads of a node's watchers. A new leader or one large transaction makes thousands of
 // topics read at once, and their reads would otherwise delay the renewals of locks.
 type turns struct {
 	// These semaphores are separate, so that a known change does not wait for the rounds that probably find nothing.

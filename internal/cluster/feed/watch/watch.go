@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/notify"
-	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -188,28 +187,6 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, progress func
 	}
 	t.join(w)
 	context.AfterFunc(ctx, func() { t.leave(ctx, w) })
-}
-
-// catchUp reads for a watcher that is far behind its topic, and joins again if there are no changes.
-func (s *Service) catchUp(ctx context.Context, o op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
-	reads, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	out := s.Changes(reads, &o)
-	for backoff := router.BackoffMin; transient(out.Err) && clock.Pause(reads, backoff); backoff = min(2*backoff, time.Second) {
-		out = s.Changes(reads, &o)
-	}
-	switch {
-	case out.Err != nil && s.ctx.Err() != nil:
-		then(op.Outcome{Err: errStopping})
-	case out.Err != nil && ctx.Err() != nil:
-		then(endOfWait(ctx, &watcher{since: o.Since}))
-	case out.Err != nil || out.Status != op.OK || len(out.Items) > 0:
-		then(out)
-	default:
-		o.Since = out.TS
-		s.AwaitChanges(ctx, &o, progress, then)
-	}
 }
 
 // failTopics ends the waits that depend on a partition without a leader.
