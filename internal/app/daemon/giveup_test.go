@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -97,7 +98,14 @@ func TestHalfClosedClientGetsItsLock(t *testing.T) {
 		gone.Store(true)
 		time.Sleep(locks.SinceAgeMax + time.Second)
 		c.want(0, "UNLOCK a me")
-		time.Sleep(time.Second)
+		id := s.Nodes[follower].Router().Partition(op.Lock([]byte("a")))
+		unlocked := s.Nodes[s.AwaitLeader(id)].Replica(id).Machine().Newest()
+		s.Wait(func() error { // An idle leader sends its commit index after a random time.
+			if applied := s.Nodes[follower].Replica(id).Machine().Newest(); applied < unlocked {
+				return fmt.Errorf("the follower has applied timestamp %d, want %d", applied, unlocked)
+			}
+			return nil
+		})
 		for _, lines := range [][]string{
 			{"LOCK a me 1000"}, {"LOCK g me 1000"}, {"LOCK b me 0 LEASE " + plain(c.do("LEASE GRANT 600000"))},
 			{"UNLOCK c me"}, {"LOCK c me 1000"}, {"UNLOCK d me", "LOCK d me 1000"}, {"UNLOCK e me", "SET f v", "LOCK e me 1000"},
