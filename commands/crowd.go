@@ -21,7 +21,7 @@ var errStopping = errors.New("the node is stopping")
 // Crowd is the waiting TLS clients that a stopping node disconnects ahead of the others. Such a client reconnects at
 // once. If thousands do that together, their handshakes time out and are repeated, and their renewals get no connection.
 //
-// It has only clients that wait in slices. Any other one could return to this node, lose its place in a queue, or
+// It has only the connections of shared watches. Any other one could return to this node, lose its place in a queue, or
 // report one more error.
 type Crowd []*Session
 
@@ -33,7 +33,7 @@ func (h *Handler) Crowd() Crowd {
 
 // movableWait returns the blocked command of a session if its client can continue it at another node, and otherwise nil.
 func movableWait(s *Session) *blockedCommand {
-	if b := s.block.blocked.Load(); b != nil && b.slice && !b.bindsLeases {
+	if b := s.block.blocked.Load(); b != nil && b.resumable && !b.bindsLeases {
 		return b
 	}
 	return nil

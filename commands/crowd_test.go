@@ -16,10 +16,10 @@ func TestCrowdIsDisconnectedGradually(t *testing.T) {
 			idle := r.blocking(0)
 			idle.s.Conn.TLS = true
 			idle.serve("LOCK a holder 60000")
-			whole := r.blocking(-1)
-			whole.s.Conn.TLS = true
-			whole.serve("LOCK a unsliced 60000 WAIT 30000")
-			defer whole.disconnect()
+			queued := r.blocking(-1) // Other waiters would pass it while it reconnects.
+			queued.s.Conn.TLS = true
+			queued.serve("LOCK a queued 60000 WAIT 30000 KEEP")
+			defer queued.disconnect()
 			var waiters []*blocking // The first has no TLS.
 			for i := range 1 + excess + handshakesAtOnce {
 				if i <= 1+handshakesAtOnce && len(r.Crowd()) > 0 {
@@ -27,7 +27,9 @@ func TestCrowdIsDisconnectedGradually(t *testing.T) {
 				}
 				b := r.blocking(int64(i + 1))
 				b.s.Conn.TLS = i > 0
-				b.serve("LOCK a waiter 60000 WAIT 30000 KEEP")
+				b.serve("KWATCH OPEN")
+				b.sent = ""
+				b.serve("KWATCH READ 30000")
 				defer b.disconnect()
 				waiters = append(waiters, b)
 			}
