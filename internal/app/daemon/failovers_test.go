@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"math/rand/v2"
@@ -19,7 +20,7 @@ import (
 var syncFlag = flag.Duration("sync", 900*time.Millisecond, "the duration of a slow sync in TestFailovers")
 
 // TestFailovers ends the meta leader during each lasting condition that docs/guarantees.md allows. The rows of
-// TestImpairments have those conditions under leaders that keep running.
+// TestImpairments have those conditions under leaders that keep running. An unread log needs real processes, so its row is in tests/cluster.
 func TestFailovers(t *testing.T) {
 	longtest.SkipIfShort(t)
 	rows := failovers()
@@ -31,8 +32,10 @@ func TestFailovers(t *testing.T) {
 // condition is a lasting condition that leaves a majority even without the meta leader.
 type condition struct {
 	name string
-	// voters is the number of nodes, each of which has all replicas. The default is 3.
-	voters     int
+	// voters is the replication factor. The default is 3.
+	voters int
+	// zones is as in impairment. By default, there is one node for each voter.
+	zones      string
 	partitions int
 	// begin starts the condition. The first node is the meta leader, and the second leads a partition if any other does.
 	begin func(t *trial, nodes []int)
@@ -83,6 +86,10 @@ func otherConditions() []condition {
 		{name: "a broken link at the leader", bound: brokenLinkBound, begin: func(t *trial, nodes []int) {
 			t.cut(between(nodes[:1], nodes[1:2]), true)
 		}},
+		// With fewer zones, a lost zone and a lost leader can leave no majority.
+		{name: "the loss of one zone of five", voters: 5, zones: "aaabcde", bound: stalledLeaderBound, begin: func(t *trial, _ []int) {
+			t.kill(0, 1, 2)
+		}},
 	}
 	for _, fault := range singleFaults {
 		begin := func(t *trial, nodes []int) { fault.begin(t, nodes[1], nodes[2]) }
@@ -107,7 +114,7 @@ func failovers() (rows []impairment) {
 		for _, e := range append([]ending{leaderKilled, leaderStopped}, c.more...) {
 			row := impairment{name: c.name + ", and the leader " + e.name, partitions: c.partitions, ttl: time.Minute}
 			if c.voters == 5 {
-				row.zones = "aaaaa"
+				row.zones = cmp.Or(c.zones, "aaaaa")
 				row.settings = []string{"replication-factor", "5"}
 			}
 			if c.syncTime > 0 {
