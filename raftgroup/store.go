@@ -81,15 +81,21 @@ func (s *store) check() error {
 	if err != nil {
 		return err
 	}
-	base := uint64(0)
+	applied := s.cfg.Machine.Applied()
+	var base, durable uint64
 	if m := s.snapshots.current.Load(); m != nil {
-		base = m.index
-		if applied := s.cfg.Machine.Applied(); applied < m.durable {
+		base, durable = m.index, m.durable
+		if applied < m.durable {
 			return fmt.Errorf("%w: the state machine is at index %d, but index %d was durable", ErrLostState, applied, m.durable)
 		}
 		if err := s.log.raiseTerm(m.term); err != nil {
 			return err
 		}
+	}
+	// An entry is durable before it is applied. Only a snapshot, which may be ahead of its index, bypasses the log.
+	if end := max(last, base, durable); applied > end && !s.blank() {
+		return fmt.Errorf("%w: the state machine is at index %d, but the Raft log ends at %d, so the log is an outdated copy; "+
+			"use the log that the node has written last, or replace the node", ErrLostState, applied, end)
 	}
 	if last == 0 {
 		return nil

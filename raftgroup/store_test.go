@@ -38,6 +38,29 @@ func openStore(t *testing.T, snapshot uint64, log ...*raft.Log) *store {
 	return s
 }
 
+func TestLogMustReachTheAppliedIndex(t *testing.T) {
+	for name, tc := range map[string]struct {
+		log              []*raft.Log
+		durable, applied uint64
+		want             error
+	}{
+		"all entries applied":         {log: entries(6, 7), applied: 7},
+		"outdated log":                {log: entries(6, 7), applied: 8, want: ErrLostState},
+		"outdated empty log":          {applied: 6, want: ErrLostState},
+		"snapshot ahead of its index": {log: entries(6, 7), durable: 9, applied: 9},
+	} {
+		s := newStore(t, 0, tc.log...)
+		m := snapshotMeta{index: 5, term: 3, durable: tc.durable, configuration: testConfiguration()}
+		if err := os.WriteFile(filepath.Join(s.cfg.Dir, metaFileName), m.encode(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s.cfg.Machine = &memoryMachine{state: machineState{Index: tc.applied}}
+		if err := s.open(); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
+}
+
 // The log must continue the snapshot without a gap.
 func TestLogMustMeetTheSnapshot(t *testing.T) {
 	for _, tc := range []struct {
