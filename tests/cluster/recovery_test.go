@@ -81,7 +81,7 @@ func formatMedian(took []time.Duration) string {
 	slices.Sort(took)
 	switch median := took[len(took)/2]; {
 	case median == 0:
-		return "no such write"
+		return "no slow write"
 	case median < recoveryWindow-time.Second:
 		return fmt.Sprintf("%.1f s", median.Seconds())
 	}
