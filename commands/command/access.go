@@ -13,6 +13,10 @@ import (
 var categories = []string{"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
 	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting", "lock", "sequence"}
 
+// impliedBy holds acl.Command.ImpliedBy. A reader needs TIMESTAMP for a snapshot of several pages. If it were a member of
+// @read, rules such as +@all -@read would deny it.
+var impliedBy = map[string]string{"timestamp": "read"}
+
 // Access holds what the ACL check needs to know about a command. It is computed once from the row.
 type Access struct {
 	Number int              // index in the ACL catalog
@@ -87,7 +91,7 @@ func (c *Row) IsWatch() bool { return c.Name == "kwatch" || c.Parent == "kwatch"
 func (c *Row) ACLName() string { return cmp.Or(c.ACL.query, c).FullName() }
 
 func (c *Row) aclCommand() acl.Command {
-	r := acl.Command{Name: c.Name, Ignored: c.IsWatch()}
+	r := acl.Command{Name: c.Name, Ignored: c.IsWatch(), ImpliedBy: impliedBy[c.FullName()]}
 	for _, category := range c.categories() {
 		r.Categories = append(r.Categories, category[1:])
 	}

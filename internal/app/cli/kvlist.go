@@ -11,6 +11,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
+	"kahuna/internal/op"
 )
 
 func kvListCommand() *cli.Command {
@@ -50,15 +51,36 @@ func listTime(c *session) (string, error) {
 	if err != nil || at != "" && !strings.HasPrefix(at, "-") {
 		return at, err
 	}
-	commands := [][]string{{"TIMESTAMP"}}
+	var offsetMilli int64
 	if at != "" {
-		commands = [][]string{{"BEGIN", "READONLY", "ASOF", at}, {"ROLLBACK"}} // the server resolves a relative time
+		// A user may have the permission for only one of BEGIN and TIMESTAMP.
+		replies, err := c.read([]string{"BEGIN", "READONLY", "ASOF", at}, []string{"ROLLBACK"})
+		if err == nil {
+			return strconv.FormatInt(replies[0].Int, 10), nil
+		}
+		if replyPrefix(err) != "NOPERM" {
+			return "", err
+		}
+		c.client.Close() // If only ROLLBACK was denied, the transaction is still open.
+		offsetMilli, err = strconv.ParseInt(at, 10, 64)
+		if err != nil {
+			return "", err
+		}
 	}
-	replies, err := c.read(commands...)
+	now, err := c.timestamp()
 	if err != nil {
 		return "", err
 	}
-	return strconv.FormatInt(replies[0].Int, 10), nil
+	return strconv.FormatUint(uint64(now.Add(offsetMilli)), 10), nil
+}
+
+// timestamp returns the current time of the cluster.
+func (c *session) timestamp() (op.Timestamp, error) {
+	replies, err := c.read([]string{"TIMESTAMP"})
+	if err != nil {
+		return 0, err
+	}
+	return op.Timestamp(replies[0].Int), nil
 }
 
 // printEntry prints one entry of KPREFIX. A collection of more than 4 MiB has no value.

@@ -235,3 +235,25 @@ func FuzzRules(f *testing.F) {
 		}
 	})
 }
+
+// An implication takes no right away, yields to a later denial, and survives the storage of the rules as text.
+func TestImpliedCommand(t *testing.T) {
+	catalog := NewCatalog([]string{"read", "fast"}, []Command{{Name: "now", Categories: []string{"fast"}, ImpliedBy: "read"}})
+	apply := func(u *User, rules string) *User {
+		changed, err := u.Apply(strings.Fields(rules))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return changed
+	}
+	for rules, want := range map[string]bool{
+		"+@read": true, "-now +@read": true, "+@all -@read": true, "+now -@read": true, "+@fast +@read -@read": true,
+		"-@read": false, "+@read -@read": false, "+@read -now": false, "+@read -@fast": false, "+@read -@all": false,
+	} {
+		u := apply(NewUser(catalog, "u"), rules)
+		stored := apply(NewUser(catalog, "u"), u.Rules())
+		if u.Allows(&Request{}) != want || stored.Allows(&Request{}) != want {
+			t.Errorf("%s: allowed is %v, and %v once stored; want %v", rules, u.Allows(&Request{}), stored.Allows(&Request{}), want)
+		}
+	}
+}

@@ -10,6 +10,9 @@ type Command struct {
 	Name       string   // in lower case, without the container's name
 	Categories []string // without @
 	Sub        []Command
+	// ImpliedBy is a category that allows the command without containing it, or "". A rule that denies the category
+	// thus leaves the command to a user who has it from another rule.
+	ImpliedBy string
 	// Ignored marks a command without a permission of its own. A rule that names it is accepted and dropped.
 	Ignored bool
 }
@@ -27,6 +30,7 @@ type commandInfo struct {
 	container  bool   // it has subcommands
 	parent     int    // number of the container, or -1
 	categories []string
+	impliedBy  string
 }
 
 // NewCatalog returns a catalog of commands. categories lists all categories, including empty ones,
@@ -44,7 +48,7 @@ func NewCatalog(categories []string, commands []Command) *Catalog {
 }
 
 func (c *Catalog) add(cmd *Command, prefix string, parent int) {
-	k := commandInfo{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: cmd.Categories}
+	k := commandInfo{name: prefix + cmd.Name, container: len(cmd.Sub) > 0, parent: parent, categories: cmd.Categories, impliedBy: cmd.ImpliedBy}
 	id := len(c.all)
 	c.all = append(c.all, k)
 	c.byName[k.name] = id

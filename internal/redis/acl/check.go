@@ -90,7 +90,7 @@ func (s *selector) check(r *Request) (Verdict, int) {
 }
 
 func (s *selector) allows(command int, first []byte) bool {
-	if s.allCommands || s.commands[command] {
+	if s.allCommands || s.commands[command] || slices.Contains(s.implied, command) {
 		return true
 	}
 	only, some := s.firstArgs[command]

@@ -9,7 +9,7 @@ import (
 func (s *selector) setAllCommands(allowed bool) {
 	s.allCommands, s.fromAll = allowed, allowed
 	s.commands = slices.Repeat([]bool{allowed}, len(s.commands))
-	s.firstArgs, s.rules = nil, nil
+	s.firstArgs, s.implied, s.rules = nil, nil, nil
 }
 
 // commandRule applies a rule for a command or category. what excludes the sign.
@@ -42,8 +42,19 @@ func (s *selector) category(c *Catalog, name string, allowed bool) error {
 		if slices.Contains(c.all[id].categories, name) {
 			s.set(id, allowed)
 		}
+		if c.all[id].impliedBy == name {
+			s.setImplied(id, allowed)
+		}
 	}
 	return nil
+}
+
+// setImplied adds a command to the implied ones or removes it.
+func (s *selector) setImplied(id int, allowed bool) {
+	s.implied = slices.DeleteFunc(s.implied, func(other int) bool { return other == id })
+	if allowed {
+		s.implied = append(s.implied, id)
+	}
 }
 
 // allow allows a command with its subcommands, a single subcommand, or a command with one first
@@ -92,6 +103,7 @@ func cutLast(what string) (name, sub string, found bool) {
 // set allows or denies one command for every first argument.
 func (s *selector) set(id int, allowed bool) {
 	s.commands[id] = allowed
+	s.setImplied(id, false)
 	delete(s.firstArgs, id)
 	if !allowed {
 		s.allCommands = false

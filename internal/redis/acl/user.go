@@ -30,6 +30,7 @@ type selector struct {
 	rules       []string         // command rules, in lower case with their sign, in the order given
 	commands    []bool           // whether each command of the catalog is allowed
 	firstArgs   map[int][]string // commands allowed only with these first arguments
+	implied     []int            // commands allowed through Command.ImpliedBy
 	keys        []keyPattern
 	channels    [][]byte
 }
@@ -98,6 +99,7 @@ func (s *selector) clone() selector {
 	c := *s
 	c.rules = slices.Clone(s.rules)
 	c.commands = slices.Clone(s.commands)
+	c.implied = slices.Clone(s.implied)
 	c.firstArgs = maps.Clone(s.firstArgs)
 	for id, args := range c.firstArgs {
 		c.firstArgs[id] = slices.Clone(args)
