@@ -182,7 +182,7 @@ func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
 	holds := "KAHUNA_LOCK_TOKEN=" + run("cli LOCK x me 600000") + " " + run("cli LOCK y me 600000")
 	run("kv set old v")
 	for i, line := range []string{"kv set k v", "kv set fenced v --if-held", "kv watch old --count 1 --since " + since,
-		"seq next s", "cli INCR n", "backup -",
+		"kv del --prefix none", "seq next s", "cli INCR n", "backup -",
 		"import redis://" + good + "/1 --db 0"} {
 		bad := stubNode{frozen: true}.listen(t, func(bool) { t.Errorf("%s: the frozen node has got the request", line) })
 		t.Run(strings.Fields(line)[0], func(t *testing.T) {

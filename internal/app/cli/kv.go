@@ -26,6 +26,10 @@ func kvCommand() *cli.Command {
 	ifTS := &cli.Uint64Flag{Name: "if-ts", Usage: "only if the key has this timestamp, as kv get --json prints it; 0 means that it must not exist", DefaultText: "any"}
 	ifValue := &cli.StringFlag{Name: "if-value", Usage: "only if the key has this value", DefaultText: "any"}
 	ifHeld := &cli.BoolFlag{Name: "if-held", Usage: "only while all locks of the surrounding kahuna lock commands are held; combines with one other condition"}
+	del := callCommand("del", "KEY", "delete a key, or all keys with a prefix; exits with 1 if a single key does not exist", 1, 1, kvDel,
+		ifRev, ifTS, ifValue, ifHeld,
+		&cli.BoolFlag{Name: "prefix", Usage: "delete all keys that begin with KEY and print their count; not atomic"})
+	del.Description = delPrefixHelp + "\n\n" + del.Description
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, kvGet,
 			&cli.Uint64Flag{Name: "rev", Usage: "read this revision", DefaultText: "the latest"},
@@ -36,8 +40,7 @@ func kvCommand() *cli.Command {
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		callCommand("del", "KEY", "delete a key; exits with 1 if it does not exist", 1, 1, kvDel, ifRev, ifTS, ifValue, ifHeld),
-		kvListCommand(), kvWatchCommand())
+		del, kvListCommand(), kvWatchCommand())
 }
 
 func kvGet(c *session) error {
@@ -178,6 +181,12 @@ func kvDel(c *session) error {
 	more, err := conditions(c.invocation)
 	if err != nil {
 		return err
+	}
+	if c.Bool("prefix") {
+		if len(more) > 0 {
+			return usage(errors.New("--if-rev, --if-ts and --if-value apply to one key; with --prefix, use only --if-held"))
+		}
+		return kvDelPrefix(c, holds)
 	}
 	deleted, err := c.writeFenced(holds, append([]string{"KDEL", c.args[0]}, more...))
 	if err != nil {

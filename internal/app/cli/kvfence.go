@@ -57,10 +57,20 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	}
 	pool := client.NewPool(c.options)
 	defer pool.Close()
+	result, err := c.commitFenced(ctx, pool, client.TxnOptions{}, holds[1:], write)
+	if errors.Is(err, errHoldEnded) {
+		return 0, nil
+	}
+	return result, err
+}
+
+// commitFenced runs a write in a transaction that commits only if all holds exist. It returns the integer reply, or
+// errHoldEnded.
+func (c *session) commitFenced(ctx context.Context, pool *client.Pool, o client.TxnOptions, holds []lockrun.Hold, write []string) (int64, error) {
 	var reply client.Reply
 	writeAfter := func(check func(context.Context, *client.Tx, []lockrun.Hold) error) error {
-		return pool.Txn(ctx, func(tx *client.Tx) (err error) {
-			if err = check(ctx, tx, holds[1:]); err == nil {
+		return pool.TxnWith(ctx, o, func(tx *client.Tx) (err error) {
+			if err = check(ctx, tx, holds); err == nil {
 				reply, err = tx.Do(ctx, write...)
 			}
 			return err
@@ -72,7 +82,7 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	}
 	switch {
 	case errors.Is(err, errHoldEnded), replyPrefix(err) == "NOTHELD":
-		return 0, nil
+		return 0, errHoldEnded
 	case errors.Is(err, context.DeadlineExceeded) && !client.Uncertain(err):
 		return 0, exit.With(exit.Unavailable, err)
 	}

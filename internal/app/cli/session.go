@@ -54,7 +54,12 @@ func connected(fn func(*session) error) action {
 
 // try retries a request until it succeeds, the policy forbids another attempt, or --timeout expires.
 func (c *session) try(policy client.Policy, request func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
+	return c.tryFor(c.timeout, policy, request)
+}
+
+// tryFor is try with another timeout.
+func (c *session) tryFor(timeout time.Duration, policy client.Policy, request func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	policy.Unreachable = unreachableTimeout
 	return hintTLS(&c.options, c.client.Try(ctx, policy, request))
@@ -66,14 +71,20 @@ func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err
 	if err := c.chooseServer(); err != nil {
 		return reply, err
 	}
-	policy := client.Policy{Repeatable: repeatable, Attempt: c.timeout}
+	return c.write(repeatable, args...)
+}
+
+// write is call for a session that has chosen its server.
+func (c *session) write(repeatable bool, args ...string) (reply client.Reply, err error) {
+	timeout := c.timeout
+	policy := client.Policy{Repeatable: repeatable, Attempt: timeout}
 	if len(c.options.Addrs) > 1 && !repeatable {
 		// The write can still find its node cut off. CLUSTERDOWN takes just over half of the default timeout, and Try
 		// begins no attempt that has less time than the previous one took. So a retry may end a little later.
-		c.timeout += min(c.timeout/10, time.Second)
+		timeout += min(timeout/10, time.Second)
 	}
 	var uncertain error
-	err = c.try(policy, func(ctx context.Context) (err error) {
+	err = c.tryFor(timeout, policy, func(ctx context.Context) (err error) {
 		if err := c.greet(ctx); err != nil {
 			return err
 		}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
+	"kahuna/internal/base/text"
+)
+
+const delPrefixHelp = `With --prefix, KEY is a literal prefix. The command lists its keys, deletes them in batches and prints the count,
+which may be 0. That is not atomic: other clients see the keys disappear gradually, and keys that they add
+can remain. After an error or an interruption, repeat the command. --timeout applies to each request.`
+
+// A batch is one transaction, for which the other writes of its partitions wait.
+const (
+	batchKeysMax = 200
+	// batchBytesMax bounds the names, so that a batch fits the lowest request-bytes-max.
+	batchBytesMax = 32 << 10
+)
+
+// prefixDeletion is one run of kv del --prefix.
+//
+// It lists all names before it deletes any. If it alternated, its snapshot could be collected during a long run, and
+// without a snapshot it would never overtake a writer that appends keys.
+type prefixDeletion struct {
+	*session
+	prefix string
+	holds  []lockrun.Hold
+	// pool runs the batches if there are holds.
+	pool *client.Pool
+	// progress is a terminal or io.Discard.
+	progress io.Writer
+	// deleted is the sum of the counts that the server has confirmed.
+	deleted int64
+}
+
+func kvDelPrefix(c *session, holds []lockrun.Hold) error {
+	d := &prefixDeletion{session: c, prefix: c.args[0], holds: holds, progress: io.Discard}
+	if d.prefix == "" {
+		return usage(errors.New("the prefix is empty; to delete all keys of a database, run kahuna cli FLUSHDB"))
+	}
+	if text.IsTerminal(c.log) {
+		d.progress = c.log
+	}
+	if err := d.run(); err != nil {
+		return err
+	}
+	return c.print(d.deleted, map[string]any{"prefix": d.prefix, "deleted": d.deleted})
+}
+
+func (d *prefixDeletion) run() error {
+	defer d.showProgress("")
+	timeout := d.timeout
+	if err := d.chooseServer(); err != nil {
+		return err
+	}
+	d.timeout = timeout // The choice must not shorten every request.
+	if len(d.holds) > 0 {
+		d.pool = client.NewPool(d.options)
+		defer d.pool.Close()
+	}
+	keys, err := d.list()
+	if err != nil {
+		return err
+	}
+	for rest := keys; len(rest) > 0; {
+		batch := firstBatch(rest)
+		count, err := d.deleteBatch(batch)
+		if err != nil {
+			return d.explain(err, len(batch))
+		}
+		d.deleted += count
+		rest = rest[len(batch):]
+		d.showProgress(fmt.Sprintf("deleted %d of %d keys", d.deleted, len(keys)))
+	}
+	return nil
+}
+
+// showProgress replaces the terminal's current line.
+func (d *prefixDeletion) showProgress(line string) { fmt.Fprint(d.progress, "\r\x1b[K", line) }
+
+// list returns the keys with the prefix from one snapshot. If the user lacks TIMESTAMP or the snapshot is collected, it
+// reads the remaining pages at the present.
+func (d *prefixDeletion) list() (keys []string, err error) {
+	var asOf, after []string
+	now, err := d.timestamp()
+	if err == nil {
+		asOf = []string{"ASOF", fmt.Sprint(uint64(now))}
+	} else if replyPrefix(err) != "NOPERM" {
+		return nil, err
+	}
+	call := []string{"KPREFIX", d.prefix, "KEYSONLY", "LIMIT", "1000"}
+	for {
+		next, entries, err := d.page(slices.Concat(call, asOf, after)...)
+		if asOf != nil && exit.Code(err) == exit.Refused {
+			asOf = nil
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i := range entries {
+			keys = append(keys, entries[i].Text)
+		}
+		if next.Nil() {
+			return keys, nil
+		}
+		after = []string{"AFTER", next.Text}
+		d.showProgress(fmt.Sprintf("listed %d keys", len(keys)))
+	}
+}
+
+// firstBatch returns the first keys that fit into a batch. Any single key fits.
+func firstBatch(keys []string) []string {
+	size := 0
+	for i, key := range keys {
+		size += len(key)
+		if i == batchKeysMax || i > 0 && size > batchBytesMax {
+			return keys[:i]
+		}
+	}
+	return keys
+}
+
+// deleteBatch returns how many of the keys it has deleted. It does not repeat a request whose outcome is unknown, because
+// the second reply would not count the keys that the first request has deleted.
+func (d *prefixDeletion) deleteBatch(keys []string) (int64, error) {
+	del := append([]string{"DEL"}, keys...)
+	if len(d.holds) == 0 {
+		reply, err := d.write(false, del...)
+		return reply.Int, err
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+	defer cancel()
+	// An optimistic transaction would keep conflicting with a busy writer of any of the keys.
+	return d.commitFenced(ctx, d.pool, client.TxnOptions{Pessimistic: true}, d.holds, del)
+}
+
+// explain adds what the run has deleted to the error of a batch.
+func (d *prefixDeletion) explain(err error, batchKeys int) error {
+	code := exit.Code(err)
+	done := text.Count(int(d.deleted), "key")
+	switch {
+	case errors.Is(err, errHoldEnded):
+		return exit.With(exit.No, fmt.Errorf("stopped after deleting %s: a surrounding lock is no longer held", done))
+	case code == exit.Uncertain:
+		done += fmt.Sprintf(", and possibly up to %d more", batchKeys)
+	case code == exit.Unavailable && d.deleted > 0:
+		code = exit.Uncertain // Unavailable promises that nothing was changed.
+	}
+	return exit.With(code, fmt.Errorf("stopped after deleting %s; repeat the command to delete the rest\nthe last batch failed: %w", done, err))
+}

@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
+	"kahuna/internal/redis/resp"
+)
+
+// step is a request that a scripted server expects, and its reply.
+type step struct {
+	request string
+	reply   string // if it is empty, the server closes the connection
+	delay   time.Duration
+}
+
+// script serves its steps in order, and then repeats the last one.
+type script struct {
+	mu    sync.Mutex
+	steps []step
+	next  int
+}
+
+func (s *script) serve(t *testing.T, c net.Conn) {
+	defer c.Close()
+	for in := bufio.NewReader(c); ; {
+		request, err := resp.ReadReply(in)
+		if err != nil {
+			return
+		}
+		var words []string
+		for _, part := range request.Parts {
+			words = append(words, part.Text)
+		}
+		current := step{reply: "+OK"}
+		if !slices.Contains([]string{"HELLO", "CLIENT", "PING", "ROLLBACK"}, words[0]) {
+			s.mu.Lock()
+			current = s.steps[min(s.next, len(s.steps)-1)]
+			s.next++
+			s.mu.Unlock()
+			if got := strings.Join(words, " "); got != current.request {
+				t.Errorf("got %.80q, want %.80q", got, current.request)
+			}
+		}
+		if current.reply == "" {
+			return
+		}
+		time.Sleep(current.delay)
+		io.WriteString(c, current.reply+"\r\n")
+	}
+}
+
+func TestPrefixDeletion(t *testing.T) {
+	const (
+		list      = "KPREFIX p KEYSONLY LIMIT 1000"
+		lastPage  = "*2\r\n$-1\r\n*1\r\n+pz"
+		slow      = callTimeoutDefault - time.Millisecond
+		uncertain = "deleting 7 keys, and possibly up to 1 more"
+	)
+	firstPage := fmt.Sprintf("*2\r\n+pa\r\n*%d%s", batchKeysMax, strings.Repeat("\r\n+pa", batchKeysMax))
+	on := func(request, reply string) step { return step{request: request, reply: reply} }
+	now, pageOne := on("TIMESTAMP", ":9"), on(list+" ASOF 9", firstPage)
+	listed := func(more ...step) []step {
+		return append([]step{now, pageOne, on(list+" ASOF 9 AFTER pa", lastPage)}, more...)
+	}
+	first, last := on("DEL"+strings.Repeat(" pa", batchKeysMax), ":7"), on("DEL pz", ":1")
+	begin, assert, commit := on("BEGIN PESSIMISTIC", ":10"), on("LOCKASSERT l 5", "+OK"), on("COMMIT", ":11")
+	fenced := func(more ...step) []step { return append(listed(begin, assert, first, commit, begin), more...) }
+	for name, x := range map[string]struct {
+		steps []step
+		code  int
+		says  string
+	}{
+		"healthy":        {steps: listed(first, last)},
+		"slow batches":   {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
+		"election":       {steps: listed(first, on("DEL pz", clusterDown), last)},
+		"no TIMESTAMP":   {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
+		"collected":      {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(list+" AFTER pa", lastPage), first, last}},
+		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(list, "-ERR too long")}, exit.Refused, "too long"},
+		"late reply":     {listed(first, step{"DEL pz", ":1", slow + 2*time.Millisecond}), exit.Uncertain, uncertain},
+		"lost reply":     {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
+		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
+		"down later":     {listed(first, on("DEL pz", clusterDown)), exit.Uncertain, "deleting 7 keys;"},
+		"hold ends":      {fenced(on(assert.request, "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
+		"ends at commit": {fenced(assert, last, on("COMMIT", "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
+		"conflict":       {steps: fenced(assert, last, on("COMMIT", "-CONFLICT no"), begin, assert, last, commit)},
+	} {
+		test := func(t *testing.T) {
+			var serving sync.WaitGroup
+			defer serving.Wait()
+			server := &script{steps: x.steps}
+			o := client.Options{Addrs: []string{"a", "b"}}
+			o.Dial = func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				serving.Go(func() { server.serve(t, theirs) })
+				return ours, nil
+			}
+			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: callTimeoutDefault}
+			defer c.close()
+			var progress strings.Builder
+			d := &prefixDeletion{session: c, prefix: "p", progress: &progress}
+			if slices.Contains(x.steps, begin) {
+				d.holds = []lockrun.Hold{{Name: "l", Token: 5}}
+			}
+			err := d.run()
+			if exit.Code(err) != x.code || !strings.Contains(fmt.Sprint(err), x.says) {
+				t.Errorf("exit %d: %v; want %d, %q", exit.Code(err), err, x.code, x.says)
+			}
+			want := fmt.Sprintf("deleted 8 of %d keys\r\x1b[K", batchKeysMax+1)
+			if err == nil && !strings.HasSuffix(progress.String(), want) {
+				t.Errorf("the progress is %q, want %q at its end", &progress, want)
+			}
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	}
+}
+
+func TestBatchOfLongKeys(t *testing.T) {
+	for size, want := range map[int]int{batchBytesMax / 4: 4, batchBytesMax + 1: 1} {
+		keys := slices.Repeat([]string{strings.Repeat("k", size)}, 10)
+		if got := len(firstBatch(keys)); got != want {
+			t.Errorf("a batch has %d keys of %d bytes, want %d", got, size, want)
+		}
+	}
+}
+
+func TestPrefixCommands(t *testing.T) {
+	env := []string{"KAHUNA_ADDR=" + spawn(t, t.TempDir()).await("ready")["listen"].(string)}
+	_, token, _ := command(env, "cli", "LOCK", "p*", "me", "600000")
+	env = append(env, "KAHUNA_LOCK_NAME=p*", "KAHUNA_LOCK_TOKEN="+strings.TrimSpace(token))
+	const reader = " --user reader --password pw"
+	for _, x := range []struct {
+		line string
+		code int
+		out  string
+	}{
+		{"cli MSET p* v p*a v pa v pb v q v \xfe v \xff v \xff\xff\x00 v", 0, "OK\n"},
+		{"seq next p*", 0, "1\n"},
+		{"cli ACL SETUSER reader on >pw ~p* +@read", 0, "OK\n"},
+		{"kv list pa" + reader, 0, "pa\tv\n"},
+		{"kv list pa --as-of -5m" + reader, 0, ""},
+		{"kv del --prefix p" + reader, exit.NoPermission, ""},
+		{"kv del --prefix", exit.Usage, ""},
+		{"kv del --prefix ", exit.Usage, ""},
+		{"kv del --prefix p --if-rev 1", exit.Usage, ""},
+		{"kv del -- --prefix", exit.No, ""},
+		{"kv del --prefix p*", 0, "2\n"},
+		{"kv del p* --prefix", 0, "0\n"},
+		{"kv del --prefix \xff --json", 0, `{"deleted":2,"prefix-base64":"/w=="}` + "\n"},
+		{"kv del --prefix pa --if-held", 0, "1\n"},
+		{"cli LOCKBREAK p*", 0, "1\n"},
+		{"kv del --prefix p --if-held", exit.No, ""},
+		{"kv list --keys-only", 0, "pb\nq\n\xfe\n"},
+		{"seq next p*", 0, "2\n"},
+	} {
+		code, out, log := command(env, strings.Split(x.line, " ")...)
+		if code != x.code || out != x.out || code == 0 && log != "" {
+			t.Errorf("%q: exit %d, printed %q, logged %q; want %d, %q", x.line, code, out, log, x.code, x.out)
+		}
+	}
+}
