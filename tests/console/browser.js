@@ -133,8 +133,11 @@ const steps = {
   async "drain a node and cancel that"(page) {
     await page.goto(`${origin}/ui/operations`);
     await page.locator("#upgrade tr", { hasText: "n3" }).getByRole("link", { name: "Drain…" }).click();
+    await see(page, ".dialog .warn", "after this drain, the cluster has no fault tolerance");
     await page.getByRole("button", { name: "Drain the node" }).click();
     await page.getByRole("link", { name: "Cancel drain…" }).click();
+    await see(page, ".dialog button", "Cancel the drain");
+    assert.equal(await page.locator(".dialog .warn").count(), 0);
     await page.getByRole("button", { name: "Cancel the drain" }).click();
     await see(page, ".notice", "The drain was cancelled");
     await page.locator("#upgrade tr", { hasText: "n3" }).getByRole("link", { name: "Drain…", exact: true }).waitFor();

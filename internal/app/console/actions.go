@@ -11,6 +11,7 @@ type action struct {
 	Title   string
 	Facts   [][2]string // labels and values
 	Effect  string
+	Warning string // a risk in the present state of the cluster, or ""
 	Button  string
 	Back    string // the page that offered the action
 	command []string
@@ -73,6 +74,8 @@ func drainNode(r *request) (*action, error) {
 			a.Title, a.Button = "Cancel the drain of this node?", "Cancel the drain"
 			a.Effect = "The cluster moves replicas and leaderships back to the node."
 			a.command, a.done = append(a.command, "OFF"), func(reply) string { return "active" }
+		} else {
+			a.Warning = report.DrainWarning(n.ID)
 		}
 		return a, nil
 	}
