@@ -8,7 +8,7 @@ import (
 )
 
 func TestLogWaitsOnlyBrieflyForItsReader(t *testing.T) {
-	for _, readAfter := range []time.Duration{flushTimeout - time.Millisecond, time.Hour} {
+	for _, readAfter := range []time.Duration{2*time.Second - time.Millisecond, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			out, in := io.Pipe()
 			defer out.Close()
@@ -18,7 +18,7 @@ func TestLogWaitsOnlyBrieflyForItsReader(t *testing.T) {
 				l.print("message")
 			}
 			l.close()
-			if want := min(readAfter, flushTimeout); time.Since(began) != want {
+			if want := min(readAfter, 2*time.Second); time.Since(began) != want {
 				t.Errorf("waited for %v, want %v", time.Since(began), want)
 			}
 		})

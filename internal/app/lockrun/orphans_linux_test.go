@@ -3,9 +3,12 @@ package lockrun
 import (
 	"bufio"
 	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -79,22 +82,33 @@ func TestOrphanDelays(t *testing.T) {
 	}{
 		"step":                     {`timeout 100 sh -c "$idle" & wait`, false, 0},
 		"daemon":                   {`setsid sh -c "$idle" & wait`, false, 0},
-		"daemon beside a step":     {`trap "" TERM; sleep 100 & trap - TERM; setsid sh -c "$idle" & wait`, false, cleanupDelay},
-		"new group":                {`trap 'timeout 100 sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, cleanupDelay},
-		"group lost its leader":    {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$idle" & spin`, false, shutdownDelay},
-		"session lost its leader":  {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, shutdownDelay},
+		"daemon beside a step":     {`trap "" TERM; sleep 100 & trap - TERM; setsid sh -c "$idle" & wait`, false, 30 * time.Second},
+		"new group":                {`trap 'timeout 100 sh -c "$idle" & exit 1' TERM; echo $$; spin`, true, 30 * time.Second},
+		"group lost its leader":    {`trap 'kill -9 $!; wait; exit 1' TERM; timeout 100 sh -c "$idle" & spin`, false, 10 * time.Second},
+		"session lost its leader":  {`trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, 10 * time.Second},
 		"step under su":            {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`, false, 0},
 		"daemon beside its reader": {`setsid sh -c "$idle" | (trap "" TERM; exec cat) & wait`, false, 0},
 		"daemon has forked twice":  {`echo $(setsid sh -c 'exec 2>/dev/null; sleep 100 >&2 & echo $!'); spin`, false, 0},
-		"leader has ended unseen":  {`echo $(setsid sh -c 'sleep 100 >&2 & echo $!'); spin`, false, shutdownDelay},
+		"leader has ended unseen":  {`echo $(setsid sh -c 'sleep 100 >&2 & echo $!'); spin`, false, 10 * time.Second},
 		"handler under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
 			export step='trap exit TERM; echo $$; while :; do :; done'; setsid sh -c 'sh -c "$step"; :' & spin`, false, 0},
 		"trap under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
-			setsid sh -c 'trap exit TERM; sh -c "$idle" & wait' & spin`, false, shutdownDelay},
+			setsid sh -c 'trap exit TERM; sh -c "$idle" & wait' & spin`, false, 10 * time.Second},
+		"step under runuser": {`printf runuser >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			setsid sh -c 'sh -c "$idle"; :' & spin`, false, 0},
+		"EXIT trap under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			setsid bash -c 'trap : EXIT; sh -c "$idle" & wait' & spin`, false, 10 * time.Second},
+		"only the handler of SIGHUP remains under su": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			setsid sh -c 'trap : HUP; sh -c "$idle" & wait' & spin`, false, 10 * time.Second},
+		"trap under su has reset itself": {`printf su >/proc/$$/comm; trap 'kill $!; wait; exit 1' TERM
+			setsid sh -c 'trap "trap - TERM" TERM; kill $$; sh -c "$idle" & wait' & spin`, false, 0},
 		"relayed signal": {`trap 'kill -USR1 $!' TERM; trap 'exit 1' USR2
-			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, shutdownDelay},
+			setsid sh -c 'trap "sleep 100 & kill -USR2 $PPID" USR1; echo $$; while :; do :; done' & spin`, false, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if _, err := exec.LookPath("bash"); err != nil && strings.Contains(x.script, "bash") {
+				t.Skip("bash is not installed")
+			}
 			p, out, r := cancelled(t, x.script)
 			if x.second {
 				r = nextProcess(t, out)
@@ -115,15 +129,43 @@ func TestDaemonGetsSIGINTAfterSIGTERM(t *testing.T) {
 	p.cancel(event{Signal: syscall.SIGINT})
 	p.signal(syscall.SIGKILL) // Some shells wait for the pipeline.
 	<-p.exited
-	for range 2 {
+	synctest.Test(t, func(t *testing.T) {
 		p.terminateOrphans(cleanupDelay)
-	}
-	if len(p.interrupted) > 0 {
-		t.Error("the daemon got SIGINT at once")
-	}
-	p.terminated[daemon.group] = time.Now().Add(-shutdownDelay)
-	p.terminateOrphans(cleanupDelay)
+		time.Sleep(10*time.Second - 1)
+		p.terminateOrphans(cleanupDelay)
+		if len(p.interrupted) > 0 {
+			t.Error("the daemon got SIGINT less than 10 s after SIGTERM")
+		}
+		time.Sleep(1)
+		p.terminateOrphans(cleanupDelay)
+	})
 	awaitEnd(t, daemon.pid)
+}
+
+func TestDaemonGetsNoSIGINTWithoutCtrlC(t *testing.T) {
+	p, _, daemon := cancelled(t, `setsid sh -c "trap '' TERM; $idle" & wait`)
+	p.terminated[daemon.group] = time.Now().Add(-time.Hour)
+	p.terminateOrphans(time.Hour)
+	if len(p.interrupted) > 0 {
+		t.Error("the daemon got SIGINT")
+	}
+}
+
+func TestOnlyBackgroundStepsGetSIGTERM(t *testing.T) {
+	for script, want := range map[string]bool{
+		`sh -c "$idle" & wait`:        true,
+		`sh -c "$idle"; :`:            false,
+		`setsid sh -c "$idle" & wait`: false,
+	} {
+		t.Run("", func(t *testing.T) {
+			p, out := shell(t, true, preamble+script)
+			step := nextProcess(t, out)
+			p.terminateBackground()
+			if got := p.reached[step.id()]; got != want {
+				t.Errorf("%s: got SIGTERM %t, want %t", script, got, want)
+			}
+		})
+	}
 }
 
 // The script relays the signal to the leader of the step's session, as runuser does.
@@ -247,10 +289,10 @@ func TestProcessStartedAroundCtrlC(t *testing.T) {
 		lag, runsFor time.Duration
 		spared       bool
 	}{
-		"command continues": {"", deliveryLag - tick, survivalTime, true},
-		"command exits":     {"", deliveryLag - tick, survivalTime - tick, false},
-		"older than Ctrl-C": {"", deliveryLag, survivalTime, false},
-		"one of two steps":  {"sleep 100 & sleep 0.03; ", deliveryLag - tick, survivalTime, false},
+		"command continues": {"", 50 * time.Millisecond, time.Second, true},
+		"command exits":     {"", 50 * time.Millisecond, time.Second - tick, false},
+		"older than Ctrl-C": {"", 60 * time.Millisecond, time.Second, false},
+		"one of two steps":  {"sleep 100 & sleep 0.03; ", 50 * time.Millisecond, time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, out := shell(t, false, preamble+x.olderStep+`sh -c "$idle" &`)

@@ -120,6 +120,26 @@ func TestDaemonSurvives(t *testing.T) {
 	}
 }
 
+// The script's own SIGTERM kills it, so it has failed and keeps no daemon.
+func TestScriptDiesOfKillZero(t *testing.T) {
+	eachMode(t, "daemon", func(t *testing.T, terminal bool) {
+		s := newScript(t, terminal, `trap : TERM; mkfifo fifo; hold sh -c 'setsid step once & read line <fifo; kill 0'; echo $?`).start()
+		s.guardian()
+		s.feed("")
+		s.ends("terminated released 143")
+	})
+}
+
+// The step ignores SIGQUIT, because the script has started it with &.
+func TestSIGQUITCancelsTheJob(t *testing.T) {
+	eachMode(t, "background step", func(t *testing.T, terminal bool) {
+		s := newScript(t, terminal, `hold sh -c 'trap "exit 3" QUIT; sh worker & wait'; echo $?`)
+		s.write("worker", `trap "echo terminated; exit" TERM; echo $HOLDER; while :; do sleep 0.05; done`)
+		syscall.Kill(s.start().holder, syscall.SIGQUIT)
+		s.ends("terminated released 3")
+	})
+}
+
 // These steps ignore SIGHUP or are in another session, but are not daemons.
 func TestStepOfSuccessfulScriptEnds(t *testing.T) {
 	t.Parallel()

@@ -22,6 +22,9 @@ type recorder struct {
 	stepsEnded    atomic.Bool
 	events        chan event
 	actions       []string
+
+	samples, lateObservations int
+	orphansWaited             time.Duration // the last argument of terminateOrphans
 }
 
 func (r *recorder) note(what string) {
@@ -36,11 +39,11 @@ func (r *recorder) end() <-chan struct{}             { return r.ended }
 func (r *recorder) signaled() bool                   { return r.code > 128 }
 func (r *recorder) status() int                      { return r.code }
 func (r *recorder) leftovers() []descendant          { r.note("notice"); return nil }
-func (r *recorder) terminateOrphans(time.Duration)   {}
+func (r *recorder) terminateOrphans(d time.Duration) { r.orphansWaited = d }
 func (r *recorder) terminateOtherGroups()            { r.note("other-groups") }
 func (r *recorder) cancel(e event)                   { r.note(e.Signal.String()) }
-func (r *recorder) sampleSessions()                  {}
-func (r *recorder) observeLate()                     {}
+func (r *recorder) sampleSessions()                  { r.samples++ }
+func (r *recorder) observeLate()                     { r.lateObservations++ }
 func (r *recorder) spareDaemons()                    { r.sparing = true }
 func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }
 func (r *recorder) kill()                            { r.note("kill"); r.finish() }
@@ -69,7 +72,7 @@ func (r *recorder) send(message any) {
 
 // play makes the steps of a script happen. Each has the form WHAT@SECONDS.
 func (r *recorder) play(script string, ttl time.Duration) {
-	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT, "outer": outerLoss}
+	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "quit": syscall.SIGQUIT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT, "outer": outerLoss}
 	for step := range strings.FieldsSeq(script) {
 		what, at, _ := strings.Cut(step, "@")
 		after, _ := time.ParseDuration(at + "s")
@@ -128,6 +131,8 @@ func TestSupervisor(t *testing.T) {
 		"cancelled":                {Term, "hup@1 exit@2 end@6.9", "hangup@1 notice@2.5 notice@3 done@6.9"},
 		"long cleanup":             {Term, "term@1 crash@2 renew@20 end@40", "terminated@1 notice@3 done@40"},
 		"interrupted":              {Term, "int@1 crash@2 end@2.9", "interrupt@1 background@2 done@2.9"},
+		"quit":                     {Term, "quit@1 crash@2 end@2.9", "quit@1 background@2 done@2.9"},
+		"exit long after a signal": {Term, "term@1 renew@20 renew@40 renew@60 fail@80 end@80.5", "terminated@1 done@80.5"},
 		"command alone killed":     {Term, "crash@2 end@2.9", "terminated@2 done@2.9"},
 		"loss during a cleanup":    {Term, "term@1 lose@6", "terminated@1 other-groups@6 kill@11 lost@11"},
 		"loss long after a signal": {Term, "term@1 lose@7", "terminated@1 terminated@7 kill@12 lost@12"},
@@ -198,6 +203,53 @@ func TestSupervisorResume(t *testing.T) {
 			time.Sleep(stopped)
 			if w.resume(); !slices.Equal(r.actions, []string{want}) {
 				t.Errorf("after %v: %v, want %s", stopped, r.actions, want)
+			}
+		})
+	}
+}
+
+func TestSessionsAreSampledOnATerminal(t *testing.T) {
+	for terminal, want := range map[bool]int{true: 40, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			w, r := supervised(t, Term)
+			w.spec.Terminal = terminal
+			go r.play("end@10.1", w.spec.TTL)
+			w.watch(r.events, nil)
+			if r.samples != want {
+				t.Errorf("terminal %t: %d samples in 10 s, want %d", terminal, r.samples, want)
+			}
+		})
+	}
+}
+
+// A signal that reaches the guardian too may have gone to every process, and ended the leader of a step's session.
+func TestOwnSignalIsObservedLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, r := supervised(t, Term)
+		w.pass(event{Signal: syscall.SIGTERM})
+		if r.lateObservations != 0 {
+			t.Errorf("%d observations after a signal to the holder, want 0", r.lateObservations)
+		}
+		w.passOwn(syscall.SIGTERM)
+		if r.lateObservations != 1 {
+			t.Errorf("%d observations after a signal to the guardian, want 1", r.lateObservations)
+		}
+	})
+}
+
+// The delays of orphans count from the command's exit, or from 0.5 s later if it has succeeded.
+func TestStartOfOrphanDelays(t *testing.T) {
+	for status, want := range map[int]time.Duration{1: 10 * time.Second, 0: 9500 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			w, r := supervised(t, Term)
+			w.pass(event{Signal: syscall.SIGTERM})
+			time.Sleep(3 * time.Second)
+			r.code = status
+			w.commandExited()
+			time.Sleep(10 * time.Second)
+			w.pollLeftovers()
+			if r.orphansWaited != want {
+				t.Errorf("status %d: the orphans have waited for %v, want %v", status, r.orphansWaited, want)
 			}
 		})
 	}
