@@ -39,7 +39,7 @@ var layers = []layer{
 	{packages: in(app, "console", "metrics", "rollout")},
 	{packages: in(app, "nodeinfo")},
 	{packages: in(app, "admin", "certs", "config", "demo", "importer", "lockrun", "version")},
-	{packages: in(app, "exit")},
+	{packages: in(app, "exit", "lockrun/proctree")},
 	{packages: []string{"server", "commands", "client"}},
 	{packages: []string{"commands/admin", "commands/coordination"}},
 	{packages: []string{"commands/data"}},

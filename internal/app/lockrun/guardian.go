@@ -9,17 +9,13 @@ import (
 	"syscall"
 
 	"kahuna/internal/app/exit"
-)
-
-const (
-	// guardianName is the guardian's name in the process list. `pkill -9 kahuna` must not match it.
-	guardianName = "job-guardian"
-	// helperEnviron is the whole environment of a guardian or a witness, by which an outer guardian recognizes them.
-	helperEnviron = "KAHUNA_LOCK_HELPER=1"
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // IsGuardian reports whether Lock or Lease has started this process. The program must then only call Guard.
-func IsGuardian() bool { return len(os.Args) == 2 && slices.Contains(os.Environ(), helperEnviron) }
+func IsGuardian() bool {
+	return len(os.Args) == 2 && slices.Contains(os.Environ(), proctree.HelperEnviron)
+}
 
 // Guard runs the job of the parent process, and returns the guardian's exit code.
 func Guard() int {
@@ -27,10 +23,10 @@ func Guard() int {
 	if err != nil {
 		return exit.Usage
 	}
-	setName(guardianName)
+	setName(proctree.GuardianName)
 	socket := openSocket(fd)
 	send, decoder := sender(socket), gob.NewDecoder(socket)
-	signals := listen(slices.Concat(ending, informational, []os.Signal{outerLoss}))
+	signals := listen(slices.Concat(ending, informational, []os.Signal{proctree.OuterLoss}))
 	send(report{Kind: reportReady})
 	var spec jobSpec
 	if decoder.Decode(&spec) == nil { // Otherwise the holder has given up.
@@ -42,8 +38,8 @@ func Guard() int {
 // runJob starts and supervises the job. It returns the last report.
 func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send func(any)) report {
 	cmd := &exec.Cmd{Path: spec.Path, Args: spec.Args, Env: spec.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		SysProcAttr: attributes(!spec.Terminal, spec.OnLost == Continue)}
-	p, err := start(cmd)
+		SysProcAttr: proctree.Attributes(!spec.Terminal, spec.OnLost == Continue)}
+	p, err := proctree.Start(cmd)
 	if err != nil {
 		err = cannotRun(err)
 		send(report{Kind: reportMessage, Text: err.Error()})
@@ -54,8 +50,8 @@ func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send fu
 	}
 	send(report{Kind: reportStarted, PID: cmd.Process.Pid})
 	w := newSupervisor(spec, p, send)
-	if p.adoptErr != nil {
-		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", p.adoptErr, spec.Noun)
+	if err := p.AdoptError(); err != nil {
+		w.logf("cannot adopt orphaned processes: %v; they may outlive the %s, so end scripts with exec", err, spec.Noun)
 	}
 	if !w.watch(events, signals) {
 		return report{Kind: reportFailed, Status: exit.Lost}
@@ -67,5 +63,5 @@ func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send fu
 	if w.aborted { // The command had no chance to handle this Ctrl-C.
 		return report{Kind: reportDone, Status: interruptedStatus}
 	}
-	return report{Kind: reportDone, Status: p.status()}
+	return report{Kind: reportDone, Status: p.Status()}
 }

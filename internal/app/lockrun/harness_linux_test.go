@@ -18,6 +18,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun/proctree"
 	"kahuna/internal/base/testutil/longtest"
 )
 
@@ -114,14 +115,6 @@ func observerMain() {
 	}
 }
 
-// state returns the letter for the state of a process, or "" if it does not exist.
-func state(pid int) string {
-	if _, fields := stat(pid); len(fields) > 0 {
-		return fields[0]
-	}
-	return ""
-}
-
 // script is a bash script in its own session, which can use the programs hold, step and observer.
 type script struct {
 	*testing.T
@@ -202,9 +195,10 @@ func (s *script) await(what string, condition func() bool) {
 // guardian returns the guardian's PID, once that process has its own session.
 func (s *script) guardian() (pid int) {
 	s.await("the guardian", func() bool {
-		for _, r := range children()[s.holder] {
-			if r.group == r.pid && isHelper(r) {
-				pid = r.pid
+		for _, child := range childrenOf(s.holder) {
+			group, _ := syscall.Getpgid(child) // fails if the child has ended
+			if group == child && statusField(child, "Name") == proctree.GuardianName {
+				pid = child
 			}
 		}
 		return pid != 0
@@ -236,7 +230,7 @@ func (s *script) tryFeed(line string) error {
 // interrupt presses Ctrl-C, or sends SIGINT to the holder if there is no terminal.
 func (s *script) interrupt() {
 	if s.keyboard != nil {
-		time.Sleep(deliveryLag) // makes the running processes older than the signal
+		time.Sleep(60 * time.Millisecond) // Only processes of this age count as older than Ctrl-C.
 		s.keyboard.WriteString("\x03")
 	} else {
 		syscall.Kill(s.holder, syscall.SIGINT)

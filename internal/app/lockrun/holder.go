@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // groupDelay is how long the holder waits on a terminal to see whether a signal also goes to its process group.
@@ -41,7 +42,7 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 			j.interrupted = true
 		}
 		socket.Close()
-		<-guardian.exited
+		<-guardian.Exited()
 	}()
 	reports := receive[report](gob.NewDecoder(socket))
 	<-reports // reportReady
@@ -56,7 +57,7 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 }
 
 // startGuardian starts this program again, and returns the socket that connects the two.
-func startGuardian(terminal bool) (*process, *os.File, error) {
+func startGuardian(terminal bool) (*proctree.Process, *os.File, error) {
 	path, err := executable()
 	if err != nil {
 		return nil, nil, err
@@ -66,7 +67,7 @@ func startGuardian(terminal bool) (*process, *os.File, error) {
 		return nil, nil, err
 	}
 	defer theirs.Close()
-	p, err := start(&exec.Cmd{Path: path, Args: []string{guardianName, fmt.Sprint(theirs.Fd())}, Env: []string{helperEnviron},
+	p, err := proctree.Start(&exec.Cmd{Path: path, Args: []string{proctree.GuardianName, fmt.Sprint(theirs.Fd())}, Env: []string{proctree.HelperEnviron},
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: !terminal}})
 	if err != nil {
 		ours.Close()
@@ -86,7 +87,7 @@ func (j *holder) earlySignal() syscall.Signal {
 }
 
 // serve exchanges messages with the guardian until the job has ended, and returns the exit code.
-func (j *holder) serve(h *held, guardian *process, reports <-chan report) (int, error) {
+func (j *holder) serve(h *held, guardian *proctree.Process, reports <-chan report) (int, error) {
 	done := make(chan struct{})
 	defer close(done)
 	go j.sendRenewals(h, guardian, done)
@@ -117,7 +118,7 @@ func (j *holder) serve(h *held, guardian *process, reports <-chan report) (int, 
 }
 
 // sendRenewals tells the guardian of each renewal and of a loss, until done is closed.
-func (j *holder) sendRenewals(h *held, guardian *process, done <-chan struct{}) {
+func (j *holder) sendRenewals(h *held, guardian *proctree.Process, done <-chan struct{}) {
 	lost := h.Context().Done()
 	for {
 		select {
@@ -125,7 +126,7 @@ func (j *holder) sendRenewals(h *held, guardian *process, done <-chan struct{}) 
 			j.send(event{Kind: eventRenewed, Expiry: instantOf(ends)})
 		case <-lost:
 			lost = nil
-			guardian.signal(syscall.SIGCONT) // Someone may have stopped it.
+			guardian.Signal(syscall.SIGCONT) // Someone may have stopped it.
 			j.send(event{Kind: eventLost, Reason: context.Cause(h.Context()).Error()})
 		case <-done:
 			return
@@ -134,17 +135,17 @@ func (j *holder) sendRenewals(h *held, guardian *process, done <-chan struct{}) 
 }
 
 // killUnguarded kills the job of a guardian that has died, and returns the exit code.
-func (j *holder) killUnguarded(guardian *process, command int) int {
+func (j *holder) killUnguarded(guardian *proctree.Process, command int) int {
 	if command != 0 { // Without a process table, this is all that can be found.
 		syscall.Kill(-command, syscall.SIGKILL)
 		syscall.Kill(command, syscall.SIGKILL)
 	}
-	<-guardian.exited
-	for guardian.kill(); len(guardian.leftovers()) > 0; guardian.kill() {
+	<-guardian.Exited()
+	for guardian.Kill(); len(guardian.Leftovers()) > 0; guardian.Kill() {
 		time.Sleep(pollInterval)
 	}
-	j.log.print(fmt.Sprintf("the command was killed, because its parent process %s ended with status %d", guardianName, guardian.status()))
-	return max(guardian.status(), exit.Lost)
+	j.log.print(fmt.Sprintf("the command was killed, because its parent process %s ended with status %d", proctree.GuardianName, guardian.Status()))
+	return max(guardian.Status(), exit.Lost)
 }
 
 // forward sends a signal to the guardian.
@@ -161,7 +162,7 @@ func (j *holder) forward(s syscall.Signal) {
 
 // forwardMerged sends the terminating signals of received, and those that are pending, once each.
 func (j *holder) forwardMerged(received []syscall.Signal) {
-	noticed := currentMoment()
+	noticed := proctree.CurrentMoment()
 	delivered := j.groupSignals()
 	if len(received)+len(delivered)+len(j.signals) == 0 {
 		return

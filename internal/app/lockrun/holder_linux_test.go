@@ -41,8 +41,9 @@ func TestSignalToTheGroup(t *testing.T) {
 	})
 	eachMode(t, "under timeout", func(t *testing.T, terminal bool) {
 		s := newScript(t, terminal, `timeout 100 hold sh -c 'step; echo next'; echo $?`).start()
-		holder, _ := lookUp(s.holder)
-		syscall.Kill(holder.parent, syscall.SIGALRM) // makes timeout(1) expire
+		parent, err := parentOf(s.holder)
+		s.check(err)
+		syscall.Kill(parent, syscall.SIGALRM) // makes timeout(1) expire
 		s.ends("terminated released 124")
 	})
 }
@@ -156,9 +157,8 @@ func TestAsProcessOne(t *testing.T) {
 	for signal, want := range map[syscall.Signal]string{syscall.SIGTERM: "terminated released 143", syscall.SIGINT: "interrupt released 130"} {
 		eachMode(t, signal.String(), func(t *testing.T, terminal bool) {
 			s := newScript(t, terminal, `unshare --pid --fork --mount-proc hold sh -c 'trap "exit 130" INT; step once; :'; echo $?`).start()
-			table := children()
-			unshare := table[s.cmd.Process.Pid][0]
-			table[unshare.pid][0].signal(signal)
+			unshare := childrenOf(s.cmd.Process.Pid)[0]
+			syscall.Kill(childrenOf(unshare)[0], signal)
 			s.ends(want)
 		})
 	}

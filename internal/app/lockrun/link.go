@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // jobSpec is the holder's first message to the guardian.
@@ -40,7 +42,7 @@ type event struct {
 	// Delivered is set if the holder's whole process group has received Signal.
 	Delivered bool
 	// Noticed is the moment at which the holder learned of Signal.
-	Noticed moment
+	Noticed proctree.Moment
 	// HungUp is set if the holder has lost its terminal.
 	HungUp bool
 }

@@ -3,9 +3,11 @@ package lockrun
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"sync"
 	"syscall"
 	"testing"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // serveWithDelays replies 1 to each command that a word of delays names, after that delay.
@@ -73,5 +77,19 @@ func TestInterruptionEndsTheWaitForARelease(t *testing.T) {
 				t.Errorf("%v after %v, want an error after %v", err, time.Since(began), want)
 			}
 		})
+	}
+}
+
+func TestStartFails(t *testing.T) {
+	for path, want := range map[string]error{"/nonexistent": os.ErrNotExist, "/etc/passwd": os.ErrPermission, "no-such-command": exec.ErrNotFound} {
+		_, err := proctree.Start(exec.Command(path))
+		err = cannotRun(err)
+		code := exit.NotFound
+		if want == os.ErrPermission {
+			code = exit.CannotRun
+		}
+		if exit.Code(err) != code || !errors.Is(err, want) {
+			t.Errorf("%s: %v", path, err)
+		}
 	}
 }

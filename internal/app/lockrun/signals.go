@@ -8,10 +8,6 @@ import (
 	"time"
 )
 
-// outerLoss tells a nested guardian that an outer lock was lost. That guardian then terminates its job's other
-// groups itself, so that none gets SIGTERM twice. A Go program that does not expect this signal ignores it.
-const outerLoss = syscall.SIGALRM
-
 var (
 	// ending are the signals that terminate a process by default. They also end the wait for a
 	// lock.
@@ -52,4 +48,14 @@ func dieOfInterrupt(terminal bool) {
 	signal.Reset(syscall.SIGINT)
 	syscall.Kill(pid, syscall.SIGINT)
 	time.Sleep(5 * time.Second) // Another thread may handle the signal.
+}
+
+// onTerminal reports whether this process has a controlling terminal.
+func onTerminal() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	tty.Close()
+	return true
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 const (
@@ -16,26 +17,26 @@ const (
 	repeatWindow = 200 * time.Millisecond
 )
 
-// job is the supervisor's view of a process.
+// job is the supervisor's view of a proctree.Process.
 type job interface {
-	signal(syscall.Signal)
-	cancel(event)
-	sampleSessions()
-	observeLate()
-	forward(s syscall.Signal, delivered bool)
-	terminateAll(forwarded bool)
-	terminateOtherGroups()
-	terminateOrphans(waited time.Duration)
-	terminateBackground()
-	spareDaemons()
-	killLeftovers()
-	kill()
-	exit() <-chan struct{} // closed when the command has exited
-	end() <-chan struct{}  // closed when the whole job has exited
-	signaled() bool
-	status() int
-	leftovers() []descendant
-	remainingDaemons() []descendant
+	Signal(syscall.Signal)
+	Cancel(proctree.CancelRequest)
+	SampleSessions()
+	ObserveLate()
+	Forward(s syscall.Signal, delivered bool)
+	TerminateAll(forwarded bool)
+	TerminateOtherGroups()
+	TerminateOrphans(waited time.Duration)
+	TerminateBackground()
+	SpareDaemons()
+	KillLeftovers()
+	Kill()
+	Exited() <-chan struct{} // closed when the command has exited
+	Ended() <-chan struct{}  // closed when the whole job has exited
+	Signaled() bool
+	Status() int
+	Leftovers() []string
+	RemainingDaemons() []string
 }
 
 // supervisor decides, in the guardian, which signals a job gets and when it has ended.
@@ -90,17 +91,17 @@ func (w *supervisor) untilTerm() time.Duration {
 func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	defer w.termAt.Stop()
 	defer w.killAt.Stop()
-	exit := w.p.exit()
+	exit := w.p.Exited()
 	var sample <-chan time.Time
 	if w.spec.Terminal {
-		sample = time.After(sampleInterval)
+		sample = time.After(proctree.SampleInterval)
 	}
 	for {
 		select {
 		case <-sample:
-			w.p.sampleSessions()
-			sample = time.After(sampleInterval)
-		case <-w.p.end():
+			w.p.SampleSessions()
+			sample = time.After(proctree.SampleInterval)
+		case <-w.p.Ended():
 			return true
 		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.
 			exit = nil
@@ -123,7 +124,7 @@ func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 		case <-w.killAt.C:
 			w.lose(w.notRenewed())
 			if w.stopping() {
-				w.p.kill()
+				w.p.Kill()
 			}
 		case <-w.wait.pollAt:
 			if w.pollLeftovers() {
@@ -155,8 +156,8 @@ func (w *supervisor) handle(e event) (done bool) {
 // holderDied kills the job without a grace period, because a holder that restarts with the same owner gets the lock at once.
 func (w *supervisor) holderDied() {
 	if w.spec.OnLost != Continue {
-		w.p.kill()
-		<-w.p.end()
+		w.p.Kill()
+		<-w.p.Ended()
 	}
 }
 
@@ -192,11 +193,11 @@ func (w *supervisor) lose(why string) {
 		w.killAt.Stop()
 		w.logf("%s; the command continues without the %s", why, w.spec.Noun)
 	case w.spec.OnLost == Kill || left <= 0:
-		w.p.kill()
+		w.p.Kill()
 	default:
 		w.graceEnds = time.Now().Add(min(left, w.spec.Grace))
 		w.killAt.Reset(time.Until(w.graceEnds))
-		w.p.terminateAll(w.gotWithin(syscall.SIGTERM, w.spec.Grace)) // A second SIGTERM would end a cleanup.
+		w.p.TerminateAll(w.gotWithin(syscall.SIGTERM, w.spec.Grace)) // A second SIGTERM would end a cleanup.
 		w.logf("%s; stopping the command", why)
 	}
 }
@@ -205,7 +206,7 @@ func (w *supervisor) lose(why string) {
 func (w *supervisor) passOwn(s syscall.Signal) {
 	w.pass(event{Signal: s})
 	if w.groupCancelled && w.cancelled == s && !w.wait.active() {
-		w.p.observeLate()
+		w.p.ObserveLate()
 	}
 }
 
@@ -215,10 +216,10 @@ func (w *supervisor) pass(e event) {
 	mayReload := s == syscall.SIGHUP && !e.Delivered && !e.HungUp && !w.wait.active()
 	escalates := w.wait.active() && time.Since(w.cancelledAt) > repeatWindow
 	switch {
-	case s == outerLoss: // The holder forwards the SIGTERM for the command's group.
+	case s == proctree.OuterLoss: // The holder forwards the SIGTERM for the command's group.
 		if !w.outerLost {
 			w.outerLost = true
-			w.p.terminateAll(true)
+			w.p.TerminateAll(true)
 		}
 	case s == syscall.SIGCONT:
 		w.resume()
@@ -227,16 +228,16 @@ func (w *supervisor) pass(e event) {
 	case s == syscall.SIGINT && escalates:
 		w.abort()
 	case s == syscall.SIGTERM && escalates && !w.outerLost:
-		w.p.terminateOtherGroups()
+		w.p.TerminateOtherGroups()
 		w.cancel(e)
 	case mayReload && w.spec.Terminal:
-		w.p.signal(s)
+		w.p.Signal(s)
 		w.cancelled, w.cancelledAt = s, time.Now()
 		w.hangupWithheld = true
 	case slices.Contains(ending, os.Signal(s)):
 		w.cancel(e)
 	default:
-		w.p.signal(s)
+		w.p.Signal(s)
 	}
 }
 
@@ -244,9 +245,9 @@ func (w *supervisor) pass(e event) {
 func (w *supervisor) cancel(e event) {
 	s := e.Signal
 	if w.wait.active() && w.groupCancelled { // A signal during the wait turns no daemon into a step.
-		w.p.forward(s, e.Delivered)
+		w.p.Forward(s, e.Delivered)
 	} else {
-		w.p.cancel(e)
+		w.p.Cancel(proctree.CancelRequest{Signal: s, Delivered: e.Delivered, Noticed: e.Noticed})
 	}
 	w.groupCancelled = true
 	w.cancelled, w.cancelledAt = s, time.Now()
@@ -270,7 +271,7 @@ func (w *supervisor) resume() {
 		w.lose(w.notRenewed())
 	}
 	if !w.stopping() {
-		w.p.signal(syscall.SIGCONT)
+		w.p.Signal(syscall.SIGCONT)
 	}
 }
 

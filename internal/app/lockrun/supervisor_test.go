@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // recorder is a job that records each action and its time in seconds.
@@ -24,38 +26,38 @@ type recorder struct {
 	actions       []string
 
 	samples, lateObservations int
-	orphansWaited             time.Duration // the last argument of terminateOrphans
+	orphansWaited             time.Duration // the last argument of TerminateOrphans
 }
 
 func (r *recorder) note(what string) {
 	r.actions = append(r.actions, fmt.Sprintf("%s@%g", what, time.Since(r.began).Seconds()))
 }
 
-func (r *recorder) signal(s syscall.Signal)          { r.note("command:" + s.String()) }
-func (r *recorder) forward(s syscall.Signal, _ bool) { r.note(s.String()) }
-func (r *recorder) terminateBackground()             { r.note("background") }
-func (r *recorder) exit() <-chan struct{}            { return r.exited }
-func (r *recorder) end() <-chan struct{}             { return r.ended }
-func (r *recorder) signaled() bool                   { return r.code > 128 }
-func (r *recorder) status() int                      { return r.code }
-func (r *recorder) leftovers() []descendant          { r.note("notice"); return nil }
-func (r *recorder) terminateOrphans(d time.Duration) { r.orphansWaited = d }
-func (r *recorder) terminateOtherGroups()            { r.note("other-groups") }
-func (r *recorder) cancel(e event)                   { r.note(e.Signal.String()) }
-func (r *recorder) sampleSessions()                  { r.samples++ }
-func (r *recorder) observeLate()                     { r.lateObservations++ }
-func (r *recorder) spareDaemons()                    { r.sparing = true }
-func (r *recorder) killLeftovers()                   { r.note("kill-leftovers"); r.finish() }
-func (r *recorder) kill()                            { r.note("kill"); r.finish() }
+func (r *recorder) Signal(s syscall.Signal)           { r.note("command:" + s.String()) }
+func (r *recorder) Forward(s syscall.Signal, _ bool)  { r.note(s.String()) }
+func (r *recorder) TerminateBackground()              { r.note("background") }
+func (r *recorder) Exited() <-chan struct{}           { return r.exited }
+func (r *recorder) Ended() <-chan struct{}            { return r.ended }
+func (r *recorder) Signaled() bool                    { return r.code > 128 }
+func (r *recorder) Status() int                       { return r.code }
+func (r *recorder) Leftovers() []string               { r.note("notice"); return nil }
+func (r *recorder) TerminateOrphans(d time.Duration)  { r.orphansWaited = d }
+func (r *recorder) TerminateOtherGroups()             { r.note("other-groups") }
+func (r *recorder) Cancel(req proctree.CancelRequest) { r.note(req.Signal.String()) }
+func (r *recorder) SampleSessions()                   { r.samples++ }
+func (r *recorder) ObserveLate()                      { r.lateObservations++ }
+func (r *recorder) SpareDaemons()                     { r.sparing = true }
+func (r *recorder) KillLeftovers()                    { r.note("kill-leftovers"); r.finish() }
+func (r *recorder) Kill()                             { r.note("kill"); r.finish() }
 
-func (r *recorder) remainingDaemons() []descendant {
+func (r *recorder) RemainingDaemons() []string {
 	if r.sparing && r.stepsEnded.Load() {
-		return []descendant{{name: "daemon"}}
+		return []string{"daemon (7)"}
 	}
 	return nil
 }
 
-func (r *recorder) terminateAll(forwarded bool) {
+func (r *recorder) TerminateAll(forwarded bool) {
 	if forwarded {
 		r.note("other-groups")
 	} else {
@@ -72,7 +74,7 @@ func (r *recorder) send(message any) {
 
 // play makes the steps of a script happen. Each has the form WHAT@SECONDS.
 func (r *recorder) play(script string, ttl time.Duration) {
-	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "quit": syscall.SIGQUIT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT, "outer": outerLoss}
+	signals := map[string]syscall.Signal{"hup": syscall.SIGHUP, "int": syscall.SIGINT, "quit": syscall.SIGQUIT, "term": syscall.SIGTERM, "usr1": syscall.SIGUSR1, "cont": syscall.SIGCONT, "outer": proctree.OuterLoss}
 	for step := range strings.FieldsSeq(script) {
 		what, at, _ := strings.Cut(step, "@")
 		after, _ := time.ParseDuration(at + "s")
@@ -257,7 +259,7 @@ func TestStartOfOrphanDelays(t *testing.T) {
 
 func TestListed(t *testing.T) {
 	for count, want := range map[int]string{0: "", 2: ": sh (7), sh (7)", namesMax + 3: ": " + strings.Repeat("sh (7), ", namesMax) + "and 3 more"} {
-		if got := listed(slices.Repeat([]descendant{{pid: 7, name: "sh"}}, count)); got != want {
+		if got := listed(slices.Repeat([]string{"sh (7)"}, count)); got != want {
 			t.Errorf("%d processes: %q, want %q", count, got, want)
 		}
 	}

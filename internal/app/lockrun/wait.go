@@ -2,6 +2,7 @@ package lockrun
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -10,13 +11,13 @@ import (
 const (
 	// detachDelay is the time that a daemon has to leave the session, if the command has started it just before its exit.
 	detachDelay = 500 * time.Millisecond
-	// survivalTime is how long a successful command must outlive a signal to count as having continued its work.
-	survivalTime = time.Second
 	// noticeDelay is how long leftovers may outlive the command before the user is told.
 	noticeDelay = time.Second
 	// hangupDelay is how long leftovers may outlive SIGHUP and the command before they get SIGTERM.
 	// Many programs ignore SIGHUP, or reload.
 	hangupDelay = 5 * time.Second
+	// pollInterval is the shortest time between two readings of the process table.
+	pollInterval = 20 * time.Millisecond
 	// pollIntervalMax bounds the time between two readings of the process table, which grows during a long wait.
 	pollIntervalMax = time.Second
 	// namesMax is the number of leftovers that a message names.
@@ -47,14 +48,14 @@ func (w *supervisor) commandExited() (done bool) {
 	if w.stopping() {
 		return false
 	}
-	exitedNormally := w.cancelled == 0 && !w.p.signaled()
+	exitedNormally := w.cancelled == 0 && !w.p.Signaled()
 	if exitedNormally && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
-	outputClosed := w.cancelled == 0 && w.p.status() == 128+int(syscall.SIGPIPE)
-	if (w.p.status() == 0 || outputClosed) && !w.outerLost {
-		w.p.spareDaemons()
+	outputClosed := w.cancelled == 0 && w.p.Status() == 128+int(syscall.SIGPIPE)
+	if (w.p.Status() == 0 || outputClosed) && !w.outerLost {
+		w.p.SpareDaemons()
 		w.wait.sparing = true
 		w.wait.signalsFrom = time.Now().Add(detachDelay)
 	}
@@ -64,7 +65,7 @@ func (w *supervisor) commandExited() (done bool) {
 // pollLeftovers sends the signals that are due, and reports whether the job has ended. It must
 // poll, because a process is not notified when it adopts an orphan.
 func (w *supervisor) pollLeftovers() (done bool) {
-	if daemons := w.p.remainingDaemons(); len(daemons) > 0 {
+	if daemons := w.p.RemainingDaemons(); len(daemons) > 0 {
 		w.nameDaemons(daemons)
 		return true
 	}
@@ -75,7 +76,7 @@ func (w *supervisor) pollLeftovers() (done bool) {
 			w.explainSteps()
 			w.endCommandGroup()
 		}
-		w.p.terminateOrphans(elapsed)
+		w.p.TerminateOrphans(elapsed)
 	}
 	w.wait.pollAt = time.After(min(max(elapsed/10, pollInterval), pollIntervalMax))
 	return false
@@ -87,7 +88,7 @@ func (w *supervisor) endCommandGroup() {
 	case 0: // The command alone was killed.
 		w.cancel(event{Signal: syscall.SIGTERM})
 	case syscall.SIGINT, syscall.SIGQUIT:
-		w.p.terminateBackground()
+		w.p.TerminateBackground()
 	case syscall.SIGHUP:
 		if w.hangupWithheld {
 			w.cancel(event{Signal: syscall.SIGHUP})
@@ -101,14 +102,14 @@ func (w *supervisor) explainSteps() {
 	if !w.wait.sparing {
 		return
 	}
-	if steps := w.p.leftovers(); len(steps) > 0 {
-		w.logf("the command exited with %d after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", w.p.status(), listed(steps))
+	if steps := w.p.Leftovers(); len(steps) > 0 {
+		w.logf("the command exited with %d after a signal, but its cancelled steps must end%s; to keep a service running, start it with setsid", w.p.Status(), listed(steps))
 	}
 }
 
 // nameDaemons names the processes that outlive a cancelled job. A step for which the script has not waited can be among them.
-func (w *supervisor) nameDaemons(daemons []descendant) {
-	if w.p.status() == 0 {
+func (w *supervisor) nameDaemons(daemons []string) {
+	if w.p.Status() == 0 {
 		w.logf("the command exited with 0 after a signal; its daemons keep running without the %s%s", w.spec.Noun, listed(daemons))
 	}
 }
@@ -116,25 +117,22 @@ func (w *supervisor) nameDaemons(daemons []descendant) {
 // nameLeftovers tells the user what the supervisor waits for.
 func (w *supervisor) nameLeftovers() {
 	w.logf("the command has exited; keeping the %s until its remaining processes have ended%s; press Ctrl-C or send SIGINT to kill them",
-		w.spec.Noun, listed(w.p.leftovers()))
+		w.spec.Noun, listed(w.p.Leftovers()))
 }
 
 // abort kills the leftovers. The wait continues for those that belong to another user.
 func (w *supervisor) abort() {
 	w.aborted = true
-	w.logf("killing the command's remaining processes%s", listed(w.p.leftovers()))
-	w.p.killLeftovers()
+	w.logf("killing the command's remaining processes%s", listed(w.p.Leftovers()))
+	w.p.KillLeftovers()
 }
 
 // listed returns a colon and the names of processes, or "" if there are none.
-func listed(processes []descendant) string {
+func listed(processes []string) string {
 	if len(processes) == 0 {
 		return ""
 	}
-	var names []string
-	for _, r := range processes[:min(len(processes), namesMax)] {
-		names = append(names, r.String())
-	}
+	names := slices.Clone(processes[:min(len(processes), namesMax)])
 	if len(processes) > namesMax {
 		names = append(names, fmt.Sprintf("and %d more", len(processes)-namesMax))
 	}

@@ -5,6 +5,8 @@ import (
 	"io"
 	"os/exec"
 	"syscall"
+
+	"kahuna/internal/app/lockrun/proctree"
 )
 
 // witnessScript prints an empty line when it is ready, and then the number of each terminating signal.
@@ -24,7 +26,7 @@ type witness struct {
 // startWitness returns nil if it cannot start a shell.
 func startWitness() *witness {
 	cmd := exec.Command("/bin/sh", "-c", witnessScript)
-	cmd.Env = []string{helperEnviron}
+	cmd.Env = []string{proctree.HelperEnviron}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if inErr != nil || outErr != nil || cmd.Start() != nil {
@@ -41,7 +43,7 @@ func (w *witness) stop() (signals []syscall.Signal) {
 	}
 	w.in.Close()
 	w.cmd.Process.Signal(syscall.SIGCONT) // Ctrl-Z may have stopped it.
-	defer w.cmd.Wait()                    // fails if process.reap was first
+	defer w.cmd.Wait()                    // fails if package proctree has already reaped it
 	for {
 		var s syscall.Signal
 		if _, err := fmt.Fscan(w.out, &s); err != nil {

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"slices"
@@ -13,8 +13,8 @@ const (
 	cleanupDelay = 30 * time.Second
 )
 
-// terminateOrphans signals the leftovers that no parent in the job can end, if they are due after a wait of this length.
-func (p *process) terminateOrphans(waited time.Duration) {
+// TerminateOrphans signals the leftovers that no parent in the job can end, if they are due after a wait of this length.
+func (p *Process) TerminateOrphans(waited time.Duration) {
 	members := p.recipients(nil)
 	readers := readersOf(members, p.inDaemonSession)
 	stepsRemain := slices.ContainsFunc(members, func(r descendant) bool {
@@ -29,7 +29,7 @@ func (p *process) terminateOrphans(waited time.Duration) {
 }
 
 // orphanedGroups returns the members of each group, other than the command's, that has no parent left in the job.
-func (p *process) orphanedGroups(members []descendant) map[int][]descendant {
+func (p *Process) orphanedGroups(members []descendant) map[int][]descendant {
 	groups, groupOf := map[int][]descendant{}, map[int]int{}
 	for _, r := range members {
 		groups[r.group] = append(groups[r.group], r)
@@ -49,7 +49,7 @@ func (p *process) orphanedGroups(members []descendant) map[int][]descendant {
 // The group's parent may have relayed the signal, and a second signal would end the cleanup. The
 // signs of that are a leader that has ended, and a process that started during the command's shutdown.
 // A daemon that has forked twice has no leader either, but it has given up the job's standard error.
-func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
+func (p *Process) delay(group []descendant, stepsRemain bool) time.Duration {
 	c := &p.cancellation
 	isNew, hasLeader, reacted := !c.groups[group[0].group], false, false
 	for _, r := range group {
@@ -71,7 +71,7 @@ func (p *process) delay(group []descendant, stepsRemain bool) time.Duration {
 
 // interruptDaemon passes the job's SIGINT on to the group of r, once, if that is a daemon that outlives
 // SIGTERM. After SIGTERM, PostgreSQL waits for its clients without a limit.
-func (p *process) interruptDaemon(r descendant) {
+func (p *Process) interruptDaemon(r descendant) {
 	at, terminated := p.terminated[r.group]
 	overdue := terminated && time.Since(at) >= shutdownDelay && !p.interrupted[r.group]
 	if overdue && p.cancellation.signals.has(syscall.SIGINT) && p.inDaemonSession(r) {

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"os"
@@ -9,7 +9,8 @@ import (
 // step then looks like a daemon that has forked twice. On a terminal, the guardian therefore samples the sessions in advance.
 
 const (
-	sampleInterval = 250 * time.Millisecond
+	// SampleInterval is the time between two calls of SampleSessions.
+	SampleInterval = 250 * time.Millisecond
 	// samplesMin samples establish a state. One is too few: it can show a daemon that is starting, or follow the signal.
 	samplesMin = 2
 )
@@ -17,8 +18,8 @@ const (
 // sessionSamples counts the samples in which the leader of a session has had a parent in the job, and the others.
 type sessionSamples struct{ attached, detached int }
 
-// sampleSessions adds a sample of each current session, and forgets the others.
-func (p *process) sampleSessions() {
+// SampleSessions adds a sample of each current session, and forgets the others.
+func (p *Process) SampleSessions() {
 	members, _ := descendantsOf(os.Getpid())
 	attached := map[int]bool{}
 	for _, r := range members {
@@ -38,8 +39,8 @@ func (p *process) sampleSessions() {
 	p.sessions = sessions
 }
 
-// observeLate records the sessions of steps after a signal that has reached the job directly.
-func (p *process) observeLate() {
+// ObserveLate records the sessions of steps after a signal that has reached the job directly.
+func (p *Process) ObserveLate() {
 	for _, r := range p.recipients(nil) {
 		if p.inOtherSession(r) && p.wasAttached(r) {
 			p.cancellation.addLeader(r.session)
@@ -49,7 +50,7 @@ func (p *process) observeLate() {
 
 // wasAttached reports whether the leader of r's session had a parent in the job until the signal. Without enough samples,
 // it assumes that if r still has the job's standard error, which daemons usually close.
-func (p *process) wasAttached(r descendant) bool {
+func (p *Process) wasAttached(r descendant) bool {
 	switch samples := p.sessions[r.session]; {
 	case samples.detached >= samplesMin:
 		return false

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"fmt"
@@ -19,9 +19,9 @@ func TestKillReachesOrphans(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", group ", group), func(t *testing.T) {
 				p, out := shell(t, group, script)
 				out.ReadString('\n')
-				p.terminateAll(false)
+				p.TerminateAll(false)
 				<-p.exited
-				p.kill()
+				p.Kill()
 				if _, err := io.ReadAll(out); err != nil {
 					t.Error(err)
 				}
@@ -34,7 +34,7 @@ func TestKillReachesOrphans(t *testing.T) {
 func TestKillDuringForks(t *testing.T) {
 	p, out := shell(t, false, `for a in 1 2 3 4; do (echo; for b in 1 2 3 4 5 6 7 8; do sleep 40 & done; wait) & done; wait`)
 	out.ReadString('\n')
-	p.kill()
+	p.Kill()
 	if _, err := io.ReadAll(out); err != nil {
 		t.Error(err)
 	}
@@ -45,7 +45,7 @@ func TestForwardDuringForks(t *testing.T) {
 	for range 10 {
 		p, out := shell(t, false, `for a in 1 2 3 4; do (echo; for b in 1 2 3 4 5 6 7 8; do sleep 40 & done; wait) & done; wait`)
 		out.ReadString('\n')
-		p.forward(syscall.SIGTERM, false)
+		p.Forward(syscall.SIGTERM, false)
 		if _, err := io.ReadAll(out); err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestOrphansAreReaped(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		t.Fatal("the orphan is still in the process table")
 	}
-	if p.status() != 7 {
-		t.Errorf("status %d, want 7", p.status())
+	if p.Status() != 7 {
+		t.Errorf("status %d, want 7", p.Status())
 	}
 }

@@ -1,15 +1,12 @@
 //go:build !linux
 
-package lockrun
+package proctree
 
-import (
-	"os"
-	"syscall"
-)
+import "syscall"
 
-// attributes optionally gives the command its own process group. On this platform the command does
+// Attributes optionally gives the command its own process group. On this platform the command does
 // not die with its parent.
-func attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: group} }
+func Attributes(group, _ bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: group} }
 
 func (descendant) signal(syscall.Signal) error { return nil }
 
@@ -22,11 +19,9 @@ func newTree() tree                 { return tree{} }
 func hasTable() bool                { return false }
 func inTable(int) bool              { return false }
 func isHelper(descendant) bool      { return false }
-func executable() (string, error)   { return os.Executable() }
-func currentMoment() moment         { return moment{} }
+func CurrentMoment() Moment         { return Moment{} }
 func awaitChild()                   {}
 func lookUp(int) (descendant, bool) { return descendant{}, false }
-func setName(string)                {}
 
 func (tree) members(map[int]bool, func(descendant) bool) []descendant { return nil }
 

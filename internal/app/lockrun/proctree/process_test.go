@@ -1,22 +1,30 @@
-package lockrun
+package proctree
 
 import (
 	"bufio"
-	"errors"
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"kahuna/internal/app/exit"
 )
+
+func TestMain(m *testing.M) {
+	// Children would inherit that these are ignored, as under nohup. They inherit no handler.
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
+	os.Exit(m.Run())
+}
 
 // shell starts a script and returns a reader of its output, which ends when the script and all
 // descendants have exited.
-func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
+func shell(t *testing.T, group bool, script string) (*Process, *bufio.Reader) {
 	t.Helper()
 	out, in, err := os.Pipe()
 	if err != nil {
@@ -29,14 +37,14 @@ func shell(t *testing.T, group bool, script string) (*process, *bufio.Reader) {
 	}
 	defer stderr.Close()
 	cmd.Stdout, cmd.Stderr = in, stderr
-	cmd.SysProcAttr = attributes(group, false)
-	p, err := start(cmd)
+	cmd.SysProcAttr = Attributes(group, false)
+	p, err := Start(cmd)
 	in.Close()
 	if err != nil {
 		t.Fatal(err)
 	}
 	out.SetReadDeadline(time.Now().Add(30 * time.Second)) // A survivor keeps the pipe open.
-	t.Cleanup(func() { p.kill(); <-p.ended; out.Close() })
+	t.Cleanup(func() { p.Kill(); <-p.ended; out.Close() })
 	return p, bufio.NewReader(out)
 }
 
@@ -47,13 +55,13 @@ func TestKillReachesAll(t *testing.T) {
 		p, out := shell(t, group, `(trap "" TERM; echo; sleep 600 & sh -c "sleep 600; echo bad") & echo; wait`)
 		out.ReadString('\n')
 		out.ReadString('\n')
-		p.kill()
+		p.Kill()
 		if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
 			t.Errorf("group %t: %q, %v", group, rest, err)
 		}
 		<-p.exited
-		<-p.end() // Until then, p would also reap the next command.
-		if s := p.status(); s != 128+int(syscall.SIGKILL) {
+		<-p.Ended() // Until then, p would also reap the next command.
+		if s := p.Status(); s != 128+int(syscall.SIGKILL) {
 			t.Errorf("group %t: status %d", group, s)
 		}
 	}
@@ -64,14 +72,14 @@ func TestKillReachesWhatIsLeft(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `(trap "" TERM; echo ready; sleep 600; sleep 600) & wait`)
 		out.ReadString('\n')
-		p.terminateAll(false)
+		p.TerminateAll(false)
 		<-p.exited
-		p.kill()
+		p.Kill()
 		if _, err := io.ReadAll(out); err != nil {
 			t.Errorf("group %t: %v", group, err)
 		}
-		<-p.end() // Until then, p would also reap the next command.
-		if s := p.status(); s != 128+int(syscall.SIGTERM) {
+		<-p.Ended() // Until then, p would also reap the next command.
+		if s := p.Status(); s != 128+int(syscall.SIGTERM) {
 			t.Errorf("group %t: status %d", group, s)
 		}
 	}
@@ -83,9 +91,9 @@ func TestOtherGroupsGoToo(t *testing.T) {
 		for _, trap := range []string{"", `trap "" TERM; `} {
 			p, out := shell(t, group, `timeout 600 sh -c '`+trap+`echo; sleep 1; sleep 1; echo bad' & wait`)
 			out.ReadString('\n')
-			p.terminateAll(false)
+			p.TerminateAll(false)
 			<-p.exited
-			p.kill()
+			p.Kill()
 			if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
 				t.Errorf("group %t, %q: %q, %v", group, trap, rest, err)
 			}
@@ -99,25 +107,18 @@ func TestTerminateReachesStopped(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		p, out := shell(t, group, `trap "echo bye; exit 5" TERM; echo ready; kill -STOP $$; while :; do sleep 0.01; done`)
 		out.ReadString('\n')
-		p.terminateAll(false)
+		p.TerminateAll(false)
 		<-p.exited
-		if rest, _ := io.ReadAll(out); !strings.HasPrefix(string(rest), "bye") || p.status() != 5 {
-			t.Errorf("group %t: %q, status %d", group, rest, p.status())
+		if rest, _ := io.ReadAll(out); !strings.HasPrefix(string(rest), "bye") || p.Status() != 5 {
+			t.Errorf("group %t: %q, status %d", group, rest, p.Status())
 		}
 		<-p.ended
 	}
 }
 
-func TestStartFails(t *testing.T) {
-	for path, want := range map[string]error{"/nonexistent": os.ErrNotExist, "/etc/passwd": os.ErrPermission, "no-such-command": exec.ErrNotFound} {
-		_, err := start(exec.Command(path))
-		err = cannotRun(err)
-		code := exit.NotFound
-		if want == os.ErrPermission {
-			code = exit.CannotRun
-		}
-		if exit.Code(err) != code || !errors.Is(err, want) {
-			t.Errorf("%s: %v", path, err)
-		}
+func TestDescribe(t *testing.T) {
+	got := strings.Join(describe([]descendant{{pid: 7, name: "sh"}, {pid: 9, name: "tee"}}), ", ")
+	if want := "sh (7), tee (9)"; got != want {
+		t.Errorf("%q, want %q", got, want)
 	}
 }

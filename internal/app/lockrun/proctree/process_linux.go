@@ -1,11 +1,10 @@
-package lockrun
+package proctree
 
 import (
 	"bytes"
 	"errors"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes optionally gives the command its own process group. Unless orphan is set, the command
+// Attributes optionally gives the command its own process group. Unless orphan is set, the command
 // dies with this process.
-func attributes(group, orphan bool) *syscall.SysProcAttr {
+func Attributes(group, orphan bool) *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{Setpgid: group}
 	if !orphan {
 		a.Pdeathsig = syscall.SIGKILL
@@ -24,21 +23,10 @@ func attributes(group, orphan bool) *syscall.SysProcAttr {
 	return a
 }
 
-// executable returns a path of this program. That in /proc stays valid if an upgrade replaces the file.
-func executable() (string, error) {
-	if path, err := exec.LookPath("/proc/self/exe"); err == nil {
-		return path, nil
-	}
-	return exec.LookPath(os.Args[0])
-}
-
-// setName sets the name of this process in the process list, if it can.
-func setName(name string) { os.WriteFile("/proc/self/comm", []byte(name), 0) }
-
 // isHelper reports whether r is a guardian or a witness.
 func isHelper(r descendant) bool {
 	environ, _ := os.ReadFile("/proc/" + strconv.Itoa(r.pid) + "/environ") // empty for another user's process
-	return string(environ) == helperEnviron+"\x00"
+	return string(environ) == HelperEnviron+"\x00"
 }
 
 // signal sends s if the process still exists.
@@ -50,21 +38,21 @@ func (r descendant) signal(s syscall.Signal) error {
 	return syscall.Kill(r.pid, s)
 }
 
-// currentMoment returns the present moment, or the zero moment if the kernel does not show it.
-func currentMoment() moment {
+// CurrentMoment returns the present moment, or the zero moment if the kernel does not show it.
+func CurrentMoment() Moment {
 	var now unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil {
-		return moment{}
+		return Moment{}
 	}
 	// Both files end with the last PID. Some kernels lack the first, and some containers emulate the second.
 	for _, path := range []string{"/proc/sys/kernel/ns_last_pid", "/proc/loadavg"} {
 		line, _ := os.ReadFile(path) // empty on error
 		last := bytes.TrimSpace(line[bytes.LastIndexByte(line, ' ')+1:])
 		if pid, err := strconv.Atoi(string(last)); err == nil && pid > 0 {
-			return moment{Ticks: now.Nano() / int64(tick), LastPID: pid}
+			return Moment{Ticks: now.Nano() / int64(tick), LastPID: pid}
 		}
 	}
-	return moment{}
+	return Moment{}
 }
 
 // awaitChild waits until a child has exited or none is left, and leaves the child in the process table.

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import "time"
 
@@ -11,24 +11,24 @@ const (
 	nearPIDs  = 10000
 )
 
-// moment is a position in the order in which processes start. A trap starts its processes within one
+// Moment is a position in the order in which processes start. A trap starts its processes within one
 // tick of the signal, so the time alone is too coarse. The zero moment is unknown: no process starts before or after it.
-type moment struct {
+type Moment struct {
 	Ticks   int64 // since boot
 	LastPID int   // the PID that the kernel has assigned last, or 0 if only the time is known
 }
 
-func (m moment) known() bool { return m.Ticks > 0 }
+func (m Moment) known() bool { return m.Ticks > 0 }
 
 // minus returns the moment d before m.
-func (m moment) minus(d time.Duration) moment { return moment{Ticks: m.Ticks - int64(d/tick)} }
+func (m Moment) minus(d time.Duration) Moment { return Moment{Ticks: m.Ticks - int64(d/tick)} }
 
 // since returns the time from earlier to m.
-func (m moment) since(earlier moment) time.Duration {
+func (m Moment) since(earlier Moment) time.Duration {
 	return time.Duration(m.Ticks-earlier.Ticks) * tick
 }
 
-func (r descendant) startedAfter(m moment) bool {
+func (r descendant) startedAfter(m Moment) bool {
 	ticks, pids := r.began-m.Ticks, r.pid-m.LastPID
 	near := max(ticks, -ticks) <= nearTicks && max(pids, -pids) <= nearPIDs
 	if m.LastPID != 0 && near {
@@ -37,4 +37,4 @@ func (r descendant) startedAfter(m moment) bool {
 	return m.known() && ticks > 0
 }
 
-func (r descendant) startedBefore(m moment) bool { return m.known() && !r.startedAfter(m) }
+func (r descendant) startedBefore(m Moment) bool { return m.known() && !r.startedAfter(m) }

@@ -1,16 +1,20 @@
-package lockrun
+package proctree
 
 import (
 	"os/signal"
 	"slices"
 	"syscall"
+	"time"
 )
 
-// spareDaemons removes the command's daemons from the job, if the process table can show them.
+// survivalTime is how long a successful command must outlive a signal to count as having continued its work.
+const survivalTime = time.Second
+
+// SpareDaemons removes the command's daemons from the job, if the process table can show them.
 //
 // A process that started within deliveryLag of Ctrl-C can be older or newer than the signal. It counts as
 // newer only if the command has survived the signal and has left no other step.
-func (p *process) spareDaemons() {
+func (p *Process) SpareDaemons() {
 	p.sparing = p.adoptErr == nil && hasTable()
 	p.daemonsFrom = p.cancellation.earliest
 	p.signalsAtExit = p.cancellation.signals
@@ -22,13 +26,13 @@ func (p *process) spareDaemons() {
 	}
 }
 
-// isSpared reports whether spareDaemons has removed r and its descendants from the job.
-func (p *process) isSpared(r descendant) bool {
+// isSpared reports whether SpareDaemons has removed r and its descendants from the job.
+func (p *Process) isSpared(r descendant) bool {
 	return p.sparing && (p.isDaemon(r) || p.readers[r.id()])
 }
 
 // isDaemon reports whether r is an orphan to which the cancellation does not apply.
-func (p *process) isDaemon(r descendant) bool {
+func (p *Process) isDaemon(r descendant) bool {
 	switch {
 	case !r.isOrphan(), isHelper(r):
 		return false
@@ -41,31 +45,34 @@ func (p *process) isDaemon(r descendant) bool {
 	return r.startedAfter(p.daemonsFrom) && !inStepGroup || p.underNohup(r) && !p.gotSignal(r)
 }
 
-func (p *process) inOtherSession(r descendant) bool {
+func (p *Process) inOtherSession(r descendant) bool {
 	return r.session != p.session && r.session != p.cmd.Process.Pid
 }
 
 // inDaemonSession reports whether r is in another session that the signal has not affected. sudo and
 // runuser also run a step in another session, but they relay the signal to its leader.
-func (p *process) inDaemonSession(r descendant) bool {
+func (p *Process) inDaemonSession(r descendant) bool {
 	return p.inOtherSession(r) && !p.cancellation.lostLeader(r.session)
 }
 
 // underNohup reports whether r ignores SIGHUP, and has not inherited that from the command. A process
 // that also ignores SIGTERM is more likely a step that must not be interrupted.
-func (p *process) underNohup(r descendant) bool {
+func (p *Process) underNohup(r descendant) bool {
 	inherited := p.ignoredAtExit.has(syscall.SIGHUP) || signal.Ignored(syscall.SIGHUP)
 	return r.ignored.has(syscall.SIGHUP) && !r.ignored.has(syscall.SIGTERM) && !inherited
 }
 
 // gotSignal reports whether r is older than the cancellation, and does not ignore all signals up to the command's exit.
-func (p *process) gotSignal(r descendant) bool {
+func (p *Process) gotSignal(r descendant) bool {
 	return !r.startedAfter(p.cancellation.earliest) && p.signalsAtExit&^r.ignored != 0
 }
 
+// Leftovers returns the name and PID of each process for which the lock is kept after the command has exited.
+func (p *Process) Leftovers() []string { return describe(p.leftovers()) }
+
 // leftovers returns the processes for which the lock is kept after the command has exited. It records
 // their children, which remain leftovers as orphans.
-func (p *process) leftovers() []descendant {
+func (p *Process) leftovers() []descendant {
 	if p.sparing {
 		p.readers = readersOf(p.tree.members(nil, nil), func(r descendant) bool { return p.isDaemon(r) || p.inDaemonSession(r) && !isHelper(r) })
 	}
@@ -78,8 +85,8 @@ func (p *process) leftovers() []descendant {
 	return members
 }
 
-// remainingDaemons returns the spared processes once no leftover remains, and otherwise nil.
-func (p *process) remainingDaemons() []descendant {
+// RemainingDaemons returns the name and PID of each spared process once no leftover remains, and otherwise nil.
+func (p *Process) RemainingDaemons() []string {
 	if !p.sparing {
 		return nil
 	}
@@ -89,14 +96,15 @@ func (p *process) remainingDaemons() []descendant {
 			return nil
 		}
 	}
-	return slices.DeleteFunc(p.tree.members(nil, nil), func(r descendant) bool { return !p.isSpared(r) })
+	daemons := slices.DeleteFunc(p.tree.members(nil, nil), func(r descendant) bool { return !p.isSpared(r) })
+	return describe(daemons)
 }
 
-// killLeftovers kills the job, but not its spared daemons.
-func (p *process) killLeftovers() {
+// KillLeftovers kills the job, but not its spared daemons.
+func (p *Process) KillLeftovers() {
 	if p.sparing {
 		p.killMembers(p.isSpared)
 	} else {
-		p.kill()
+		p.Kill()
 	}
 }

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"bufio"
@@ -32,20 +32,24 @@ func nextProcess(t *testing.T, out *bufio.Reader) descendant {
 
 func awaitEnd(t *testing.T, pid int) {
 	t.Helper()
-	(&script{T: t}).await(fmt.Sprint("the end of process ", pid), func() bool { return state(pid) == "" })
+	for limit := time.Now().Add(30 * time.Second); inTable(pid); time.Sleep(pollInterval) {
+		if time.Now().After(limit) {
+			t.Fatalf("timed out waiting for the end of process %d", pid)
+		}
+	}
 }
 
 // cancelled runs a script until it prints a PID, sends SIGTERM, and waits for its exit. It returns the process with that PID.
-func cancelled(t *testing.T, text string) (*process, *bufio.Reader, descendant) {
+func cancelled(t *testing.T, text string) (*Process, *bufio.Reader, descendant) {
 	t.Helper()
 	p, out := shell(t, false, preamble+text)
 	r := nextProcess(t, out)
-	p.cancel(event{Signal: syscall.SIGTERM})
+	p.Cancel(CancelRequest{Signal: syscall.SIGTERM})
 	<-p.exited
 	return p, out, r
 }
 
-func isLeftover(p *process, r descendant) bool {
+func isLeftover(p *Process, r descendant) bool {
 	return slices.ContainsFunc(p.leftovers(), func(l descendant) bool { return l.pid == r.pid })
 }
 
@@ -113,11 +117,11 @@ func TestOrphanDelays(t *testing.T) {
 			if x.second {
 				r = nextProcess(t, out)
 			}
-			p.terminateOrphans(x.want - 1)
+			p.TerminateOrphans(x.want - 1)
 			if len(p.terminated) > 0 || p.reached[r.id()] {
 				t.Errorf("the orphan got SIGTERM before %v", x.want)
 			}
-			p.terminateOrphans(x.want)
+			p.TerminateOrphans(x.want)
 			awaitEnd(t, r.pid)
 		})
 	}
@@ -126,18 +130,18 @@ func TestOrphanDelays(t *testing.T) {
 func TestDaemonGetsSIGINTAfterSIGTERM(t *testing.T) {
 	p, out := shell(t, false, preamble+`setsid sh -c "trap '' TERM; $idle" | cat`)
 	daemon := nextProcess(t, out)
-	p.cancel(event{Signal: syscall.SIGINT})
-	p.signal(syscall.SIGKILL) // Some shells wait for the pipeline.
+	p.Cancel(CancelRequest{Signal: syscall.SIGINT})
+	p.Signal(syscall.SIGKILL) // Some shells wait for the pipeline.
 	<-p.exited
 	synctest.Test(t, func(t *testing.T) {
-		p.terminateOrphans(cleanupDelay)
+		p.TerminateOrphans(cleanupDelay)
 		time.Sleep(10*time.Second - 1)
-		p.terminateOrphans(cleanupDelay)
+		p.TerminateOrphans(cleanupDelay)
 		if len(p.interrupted) > 0 {
 			t.Error("the daemon got SIGINT less than 10 s after SIGTERM")
 		}
 		time.Sleep(1)
-		p.terminateOrphans(cleanupDelay)
+		p.TerminateOrphans(cleanupDelay)
 	})
 	awaitEnd(t, daemon.pid)
 }
@@ -145,7 +149,7 @@ func TestDaemonGetsSIGINTAfterSIGTERM(t *testing.T) {
 func TestDaemonGetsNoSIGINTWithoutCtrlC(t *testing.T) {
 	p, _, daemon := cancelled(t, `setsid sh -c "trap '' TERM; $idle" & wait`)
 	p.terminated[daemon.group] = time.Now().Add(-time.Hour)
-	p.terminateOrphans(time.Hour)
+	p.TerminateOrphans(time.Hour)
 	if len(p.interrupted) > 0 {
 		t.Error("the daemon got SIGINT")
 	}
@@ -160,7 +164,7 @@ func TestOnlyBackgroundStepsGetSIGTERM(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			p, out := shell(t, true, preamble+script)
 			step := nextProcess(t, out)
-			p.terminateBackground()
+			p.TerminateBackground()
 			if got := p.reached[step.id()]; got != want {
 				t.Errorf("%s: got SIGTERM %t, want %t", script, got, want)
 			}
@@ -171,7 +175,7 @@ func TestOnlyBackgroundStepsGetSIGTERM(t *testing.T) {
 // The script relays the signal to the leader of the step's session, as runuser does.
 func TestStepInOtherSessionIsNotSpared(t *testing.T) {
 	p, _, step := cancelled(t, `trap 'kill $!; wait; exit 0' TERM; setsid sh -c 'sh -c "$idle"; :' & spin`)
-	p.spareDaemons()
+	p.SpareDaemons()
 	if !isLeftover(p, step) {
 		t.Error("the step is spared")
 	}
@@ -186,10 +190,10 @@ func TestStepOfQuickRunnerIsNotSpared(t *testing.T) {
 				for i in $(seq 100); do sleep 100 & done
 				setsid sh -c 'sh -c "$idle"; :' 2>/dev/null & wait`)
 			step := nextProcess(t, out)
-			p.cancel(event{Signal: syscall.SIGTERM})
+			p.Cancel(CancelRequest{Signal: syscall.SIGTERM})
 			<-p.exited
 			awaitEnd(t, step.session)
-			p.spareDaemons()
+			p.SpareDaemons()
 			if !isLeftover(p, step) {
 				t.Error("the step is spared")
 			}
@@ -199,11 +203,13 @@ func TestStepOfQuickRunnerIsNotSpared(t *testing.T) {
 
 // The leader of a session has ended before the guardian learns of the signal.
 func TestSessionWithoutLeader(t *testing.T) {
-	ctrlC := func(w *supervisor) { w.pass(event{Signal: syscall.SIGINT, Delivered: true, Noticed: currentMoment()}) }
-	toHolder := func(w *supervisor) { w.pass(event{Signal: syscall.SIGTERM}) }
-	toAll := func(w *supervisor) { toHolder(w); w.passOwn(syscall.SIGTERM) }
+	ctrlC := func(p *Process) {
+		p.Cancel(CancelRequest{Signal: syscall.SIGINT, Delivered: true, Noticed: CurrentMoment()})
+	}
+	toHolder := func(p *Process) { p.Cancel(CancelRequest{Signal: syscall.SIGTERM}) }
+	toAll := func(p *Process) { toHolder(p); p.ObserveLate() }
 	for name, x := range map[string]struct {
-		signal      func(*supervisor)
+		signal      func(*Process)
 		redirection string
 		spared      bool
 	}{
@@ -218,8 +224,8 @@ func TestSessionWithoutLeader(t *testing.T) {
 			r := nextProcess(t, out)
 			<-p.exited
 			awaitEnd(t, r.session)
-			x.signal(&supervisor{p: p})
-			p.spareDaemons()
+			x.signal(p)
+			p.SpareDaemons()
 			if isLeftover(p, r) == x.spared {
 				t.Errorf("spared %t, want %t", !x.spared, x.spared)
 			}
@@ -245,16 +251,16 @@ func TestSampledSessionWithoutLeader(t *testing.T) {
 				t.Skip("the kernel does not list children")
 			}
 			for range x.attached {
-				p.sampleSessions()
+				p.SampleSessions()
 			}
 			syscall.Kill(r.session, syscall.SIGKILL)
 			<-p.exited
 			awaitEnd(t, r.session)
 			for range x.detached {
-				p.sampleSessions()
+				p.SampleSessions()
 			}
-			p.cancel(event{Signal: syscall.SIGINT, Delivered: true, Noticed: currentMoment()})
-			p.spareDaemons()
+			p.Cancel(CancelRequest{Signal: syscall.SIGINT, Delivered: true, Noticed: CurrentMoment()})
+			p.SpareDaemons()
 			if isLeftover(p, r) == x.spared {
 				t.Errorf("spared %t, want %t", !x.spared, x.spared)
 			}
@@ -267,11 +273,11 @@ func TestCleanupIsNotSpared(t *testing.T) {
 	p, out := shell(t, true, preamble+`trap : TERM; trap 'exit 0' USR1
 		nohup sh -c 'clean() { trap - TERM; sh -c "$idle"; }; trap clean TERM; echo $$; while :; do :; done' & spin`)
 	step := nextProcess(t, out)
-	p.cancel(event{Signal: syscall.SIGTERM})
+	p.Cancel(CancelRequest{Signal: syscall.SIGTERM})
 	child := nextProcess(t, out)
 	p.cmd.Process.Signal(syscall.SIGUSR1)
 	<-p.exited
-	p.spareDaemons()
+	p.SpareDaemons()
 	if !isLeftover(p, step) {
 		t.Error("the step is spared")
 	}
@@ -298,9 +304,9 @@ func TestProcessStartedAroundCtrlC(t *testing.T) {
 			p, out := shell(t, false, preamble+x.olderStep+`sh -c "$idle" &`)
 			r := nextProcess(t, out)
 			<-p.exited
-			p.cancel(event{Signal: syscall.SIGINT, Delivered: true, Noticed: moment{Ticks: r.began}.minus(-x.lag)})
+			p.Cancel(CancelRequest{Signal: syscall.SIGINT, Delivered: true, Noticed: Moment{Ticks: r.began}.minus(-x.lag)})
 			p.exitedAt = p.cancellation.earliest.minus(-x.runsFor)
-			p.spareDaemons()
+			p.SpareDaemons()
 			if isLeftover(p, r) == x.spared {
 				t.Errorf("spared %t, want %t", !x.spared, x.spared)
 			}
@@ -312,11 +318,11 @@ func TestBackgroundRollbackFinishesUnderTheLock(t *testing.T) {
 	p, out, _ := cancelled(t, `trap 'sh -c "$idle" & exit 0' TERM; echo $$; spin`)
 	rollback := nextProcess(t, out)
 	p.exitedAt = p.cancellation.earliest.minus(tick - survivalTime)
-	p.spareDaemons()
+	p.SpareDaemons()
 	if !isLeftover(p, rollback) {
 		t.Error("the rollback is spared")
 	}
-	p.terminateOrphans(time.Hour)
+	p.TerminateOrphans(time.Hour)
 	if p.reached[rollback.id()] {
 		t.Error("the rollback got SIGTERM")
 	}

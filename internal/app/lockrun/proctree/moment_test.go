@@ -1,9 +1,9 @@
-package lockrun
+package proctree
 
 import "testing"
 
 func TestStartedAfter(t *testing.T) {
-	m := moment{Ticks: 500, LastPID: 32000}
+	m := Moment{Ticks: 500, LastPID: 32000}
 	for name, x := range map[string]struct {
 		r    descendant
 		want bool
@@ -17,7 +17,7 @@ func TestStartedAfter(t *testing.T) {
 		if x.r.startedAfter(m) != x.want || x.r.startedBefore(m) == x.want {
 			t.Errorf("%s: want after %t and before %t", name, x.want, !x.want)
 		}
-		if x.r.startedAfter(moment{}) || x.r.startedBefore(moment{}) {
+		if x.r.startedAfter(Moment{}) || x.r.startedBefore(Moment{}) {
 			t.Errorf("%s: the process is ordered against an unknown moment", name)
 		}
 	}

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"fmt"
@@ -25,7 +25,14 @@ func (r descendant) id() processID { return processID{r.pid, r.began} }
 // isOrphan reports whether this process has adopted r. It is also true for the command.
 func (r descendant) isOrphan() bool { return r.parent == os.Getpid() }
 
-func (r descendant) String() string { return fmt.Sprintf("%s (%d)", r.name, r.pid) }
+// describe returns the name and PID of each process, for a message.
+func describe(processes []descendant) []string {
+	var names []string
+	for _, r := range processes {
+		names = append(names, fmt.Sprintf("%s (%d)", r.name, r.pid))
+	}
+	return names
+}
 
 // survives reports whether r ignores s or has a handler for it.
 func (r descendant) survives(s syscall.Signal) bool { return r.ignored.has(s) || r.caught.has(s) }

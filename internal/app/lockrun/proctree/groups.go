@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"os"
@@ -11,35 +11,35 @@ import (
 const noGroup = -1
 
 // inCommandGroup reports whether r is in the group in which the command has started, or in one that the command leads.
-func (p *process) inCommandGroup(r descendant) bool {
+func (p *Process) inCommandGroup(r descendant) bool {
 	return r.group == p.sharedGroup || r.group == p.cmd.Process.Pid
 }
 
 // recipients returns the members that are not in known and can get a terminating signal, parents first. It omits
 // spared daemons, and the job of a nested holder, which forwards the signal itself.
-func (p *process) recipients(known map[int]bool) []descendant {
+func (p *Process) recipients(known map[int]bool) []descendant {
 	return p.tree.members(known, func(r descendant) bool { return isHelper(r) || p.isSpared(r) })
 }
 
-// cancel forwards the signal of e, and records the cancellation.
-func (p *process) cancel(e event) {
+// Cancel forwards the signal of req, and records the cancellation.
+func (p *Process) Cancel(req CancelRequest) {
 	// The command can end the leader of a step's session as soon as it has the signal.
 	before := p.commandTree()
-	p.cancellation.begin(e)
-	members, reached := p.signalOwnGroup(e.Signal, e.Delivered)
-	if !e.Delivered && reached == noGroup { // The signal is still to be sent.
-		p.cancellation.begin(e)
+	p.cancellation.begin(req)
+	members, reached := p.signalOwnGroup(req.Signal, req.Delivered)
+	if !req.Delivered && reached == noGroup { // The signal is still to be sent.
+		p.cancellation.begin(req)
 	}
-	p.sendAll(e.Signal, members, p.inCommandGroup, reached)
+	p.sendAll(req.Signal, members, p.inCommandGroup, reached)
 	p.cancellation.observe(slices.Concat(before, members))
-	if e.Delivered {
-		p.observeLate()
+	if req.Delivered {
+		p.ObserveLate()
 	}
 }
 
 // commandTree returns at least those recipients that descend from the command. It avoids the process table if it can,
 // because it delays a signal; see signalOwnGroup.
-func (p *process) commandTree() []descendant {
+func (p *Process) commandTree() []descendant {
 	if p.hasExited() {
 		return p.recipients(nil)
 	}
@@ -49,18 +49,18 @@ func (p *process) commandTree() []descendant {
 	return p.recipients(nil)
 }
 
-// forward sends s to the command's group, and resumes its stopped members. If delivered is set, the shared group has already received s.
+// Forward sends s to the command's group, and resumes its stopped members. If delivered is set, the shared group has already received s.
 //
 // Other groups get no signal, because programs create them to keep signals away from a task or a cleanup.
 // No process is stopped meanwhile, because runuser and su stop themselves when they see a child stop.
-func (p *process) forward(s syscall.Signal, delivered bool) {
+func (p *Process) Forward(s syscall.Signal, delivered bool) {
 	members, reached := p.signalOwnGroup(s, delivered)
 	p.sendAll(s, members, p.inCommandGroup, reached)
 }
 
 // signalOwnGroup sends s to the command's group if that needs no process table. It returns the recipients, and
 // the group that has received s.
-func (p *process) signalOwnGroup(s syscall.Signal, delivered bool) (members []descendant, reached int) {
+func (p *Process) signalOwnGroup(s syscall.Signal, delivered bool) (members []descendant, reached int) {
 	reached = noGroup
 	wholeGroup := p.cmd.SysProcAttr.Setpgid && !p.sparing
 	hidden := !p.hasExited() && !inTable(p.cmd.Process.Pid)
@@ -70,8 +70,8 @@ func (p *process) signalOwnGroup(s syscall.Signal, delivered bool) (members []de
 	case wholeGroup, hidden:
 		// The process table is read afterwards. If the group has got s from elsewhere too, as under
 		// systemd, a later copy would be more likely to end its cleanup.
-		p.signal(s)
-		p.signal(syscall.SIGCONT)
+		p.Signal(s)
+		p.Signal(syscall.SIGCONT)
 		reached = p.cmd.Process.Pid
 	}
 	return p.recipients(nil), reached
@@ -81,7 +81,7 @@ func (p *process) signalOwnGroup(s syscall.Signal, delivered bool) (members []de
 //
 // It prefers a signal to a whole group, which includes a child that is just being forked. That is impossible if the
 // group can contain unrelated processes or spared daemons.
-func (p *process) sendAll(s syscall.Signal, members []descendant, selected func(descendant) bool, reached int) {
+func (p *Process) sendAll(s syscall.Signal, members []descendant, selected func(descendant) bool, reached int) {
 	singly := func(r descendant) bool {
 		mixed := r.group == p.sharedGroup || p.sparing && p.inCommandGroup(r)
 		reserved := r.group <= 1 // kill(2) gives 0 and -1 other meanings.
@@ -107,9 +107,9 @@ func (p *process) sendAll(s syscall.Signal, members []descendant, selected func(
 // A member can fork after the process table was read, so sendSingly reads the table again. A new process gets s
 // if it started before its parent got s. A later one may be a cleanup. The parent of an orphan is
 // unknown, so the last signal to any parent counts for it.
-func (p *process) sendSingly(s syscall.Signal, members []descendant, selected func(descendant) bool) {
+func (p *Process) sendSingly(s syscall.Signal, members []descendant, selected func(descendant) bool) {
 	known, isParent := map[int]bool{}, map[int]bool{}
-	sentAt := map[int]moment{} // by PID; the entry of this process is for orphans
+	sentAt := map[int]Moment{} // by PID; the entry of this process is for orphans
 	survived := false          // whether a recipient can have started a cleanup
 	for first := true; ; first = false {
 		for _, r := range members {
@@ -142,20 +142,20 @@ func (p *process) sendSingly(s syscall.Signal, members []descendant, selected fu
 }
 
 // sendTo sends s to r. It returns the last moment until which no child of r can be a reaction to s.
-func (p *process) sendTo(r descendant, s syscall.Signal) (moment, error) {
+func (p *Process) sendTo(r descendant, s syscall.Signal) (Moment, error) {
 	if !r.ignored.has(s) {
 		p.reached[r.id()] = true
 	}
-	at := currentMoment()
+	at := CurrentMoment()
 	err := r.signal(s)
 	if !r.survives(s) {
-		at = currentMoment()
+		at = CurrentMoment()
 	}
 	return at, err
 }
 
 // terminateGroups sends SIGTERM to the groups of members, except the command's and those that have got it.
-func (p *process) terminateGroups(members []descendant) {
+func (p *Process) terminateGroups(members []descendant) {
 	groups := map[int]bool{}
 	for _, r := range members {
 		if !p.inCommandGroup(r) && p.terminated[r.group].IsZero() {
@@ -166,28 +166,28 @@ func (p *process) terminateGroups(members []descendant) {
 	p.sendAll(syscall.SIGTERM, members, func(r descendant) bool { return groups[r.group] }, noGroup)
 }
 
-// terminateAll sends SIGTERM to the whole job, including its daemons and nested jobs. If forwarded is set, it omits the command's group.
-func (p *process) terminateAll(forwarded bool) {
+// TerminateAll sends SIGTERM to the whole job, including its daemons and nested jobs. If forwarded is set, it omits the command's group.
+func (p *Process) TerminateAll(forwarded bool) {
 	p.sparing = false
 	members := p.recipients(nil) // read before the command can start a cleanup
 	for _, r := range p.tree.members(nil, nil) {
-		if r.name == guardianName && isHelper(r) {
-			r.signal(outerLoss)
+		if r.name == GuardianName && isHelper(r) {
+			r.signal(OuterLoss)
 		}
 	}
 	if !forwarded {
-		p.forward(syscall.SIGTERM, false)
+		p.Forward(syscall.SIGTERM, false)
 	}
 	p.terminateGroups(members)
 }
 
-// terminateOtherGroups sends SIGTERM to all leftovers outside the command's group, even if they have got it before.
-func (p *process) terminateOtherGroups() {
+// TerminateOtherGroups sends SIGTERM to all leftovers outside the command's group, even if they have got it before.
+func (p *Process) TerminateOtherGroups() {
 	clear(p.terminated)
 	p.terminateGroups(p.recipients(nil))
 }
 
-// terminateBackground sends SIGTERM to the members of the command's group that a script has started with &, which ignore Ctrl-C.
-func (p *process) terminateBackground() {
+// TerminateBackground sends SIGTERM to the members of the command's group that a script has started with &, which ignore Ctrl-C.
+func (p *Process) TerminateBackground() {
 	p.sendSingly(syscall.SIGTERM, p.recipients(nil), func(r descendant) bool { return p.inCommandGroup(r) && r.inBackground() })
 }

@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"os"
@@ -14,14 +14,14 @@ import (
 // pollInterval is the time between two checks for the end of processes that are not children.
 const pollInterval = 20 * time.Millisecond
 
-// process is a running command and its descendants.
+// Process is a running command and its descendants.
 //
 // Without a terminal, the user's command leads its own process group. On a terminal it shares the
 // holder's group. Otherwise it could not read from the terminal, and it would not get signals together
 // with the rest of the script or pipeline. Descendants are found in the process table, which also
 // covers those that created their own groups or sessions. This process adopts their orphans and
 // reaps all its children, so it can run only one command at a time.
-type process struct {
+type Process struct {
 	cmd  *exec.Cmd
 	tree tree
 	// sharedGroup is the process group from which the command was started. It also has unrelated members.
@@ -35,13 +35,13 @@ type process struct {
 
 	// exitedAt is the moment of the command's exit, and ignoredAtExit has the signals that it
 	// ignored then. Both are set before exited is closed.
-	exitedAt      moment
+	exitedAt      Moment
 	ignoredAtExit signalSet
 	// signalsAtExit is cancellation.signals when the command exited.
 	signalsAtExit signalSet
 
 	cancellation cancellation
-	// sessions has the results of sampleSessions.
+	// sessions has the results of SampleSessions.
 	sessions map[int]sessionSamples
 	// terminated has the times at which groups, other than the command's, have got SIGTERM.
 	terminated map[int]time.Time
@@ -54,14 +54,14 @@ type process struct {
 	// readers has the processes that read the output of spared daemons.
 	readers map[processID]bool
 	// daemonsFrom is the moment after which a process that the command has started is a daemon.
-	daemonsFrom moment
+	daemonsFrom Moment
 	// sparing is set while the command's daemons are no part of the job.
 	sparing bool
 }
 
-// start starts a command, which must have a SysProcAttr.
-func start(cmd *exec.Cmd) (*process, error) {
-	p := &process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
+// Start starts a command, which must have a SysProcAttr.
+func Start(cmd *exec.Cmd) (*Process, error) {
+	p := &Process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
 		terminated: map[int]time.Time{}, interrupted: map[int]bool{}, reached: map[processID]bool{}, stepChildren: map[processID]bool{}}
 	p.session, _ = unix.Getsid(0) // cannot fail for the calling process
 	if f, ok := cmd.Stderr.(*os.File); ok {
@@ -85,7 +85,7 @@ func start(cmd *exec.Cmd) (*process, error) {
 }
 
 // reap collects exited children until there is none.
-func (p *process) reap() {
+func (p *Process) reap() {
 	for {
 		awaitChild()
 		command, _ := lookUp(p.cmd.Process.Pid) // Wait4 removes the entry.
@@ -96,7 +96,7 @@ func (p *process) reap() {
 		}
 		if pid == p.cmd.Process.Pid && !p.hasExited() {
 			p.result = status
-			p.exitedAt = currentMoment()
+			p.exitedAt = CurrentMoment()
 			p.ignoredAtExit = command.ignored
 			close(p.exited)
 		}
@@ -108,10 +108,16 @@ func (p *process) reap() {
 	close(p.ended)
 }
 
-func (p *process) exit() <-chan struct{} { return p.exited }
-func (p *process) end() <-chan struct{}  { return p.ended }
+// AdoptError returns why this process cannot adopt orphans, or nil.
+func (p *Process) AdoptError() error { return p.adoptErr }
 
-func (p *process) hasExited() bool {
+// Exited returns a channel that is closed when the command has exited.
+func (p *Process) Exited() <-chan struct{} { return p.exited }
+
+// Ended returns a channel that is closed when the command and its descendants have exited.
+func (p *Process) Ended() <-chan struct{} { return p.ended }
+
+func (p *Process) hasExited() bool {
 	select {
 	case <-p.exited:
 		return true
@@ -120,8 +126,8 @@ func (p *process) hasExited() bool {
 	}
 }
 
-// signal sends s to the command, or to its group if it has its own. It ignores exited processes.
-func (p *process) signal(s syscall.Signal) {
+// Signal sends s to the command, or to its group if it has its own. It ignores exited processes.
+func (p *Process) Signal(s syscall.Signal) {
 	switch {
 	case p.cmd.SysProcAttr.Setpgid && !p.groupEnded():
 		syscall.Kill(-p.cmd.Process.Pid, s)
@@ -131,27 +137,27 @@ func (p *process) signal(s syscall.Signal) {
 }
 
 // groupEnded reports whether the command's group is known to be empty. An unrelated group may then have its ID.
-func (p *process) groupEnded() bool {
+func (p *Process) groupEnded() bool {
 	inGroup := func(r descendant) bool { return r.group == p.cmd.Process.Pid }
 	return p.hasExited() && p.adoptErr == nil && hasTable() && !slices.ContainsFunc(p.tree.members(nil, nil), inGroup)
 }
 
-// kill kills the command and its descendants, even if the command has already exited.
-func (p *process) kill() {
+// Kill kills the command and its descendants, even if the command has already exited.
+func (p *Process) Kill() {
 	p.killMembers(nil)
-	p.signal(syscall.SIGKILL)
+	p.Signal(syscall.SIGKILL)
 }
 
 // killMembers kills the members of the tree, except the subtrees that omit selects. It stops all of
 // them first, so that none reacts to the death of another. Only SIGKILL cancels a fork in progress.
-func (p *process) killMembers(omit func(descendant) bool) {
+func (p *Process) killMembers(omit func(descendant) bool) {
 	p.signalMembers(syscall.SIGSTOP, omit)
 	p.signalMembers(syscall.SIGKILL, omit)
 }
 
 // signalMembers sends s once to each member, parents first. It reads the process table again as
 // long as it has reached a process, which may have forked meanwhile.
-func (p *process) signalMembers(s syscall.Signal, omit func(descendant) bool) {
+func (p *Process) signalMembers(s syscall.Signal, omit func(descendant) bool) {
 	known := map[int]bool{}
 	for more := true; more; {
 		more = false
@@ -164,23 +170,13 @@ func (p *process) signalMembers(s syscall.Signal, omit func(descendant) bool) {
 	}
 }
 
-// signaled reports whether a signal has ended the command, which must have exited.
-func (p *process) signaled() bool { return p.result.Signaled() }
+// Signaled reports whether a signal has ended the command, which must have exited.
+func (p *Process) Signaled() bool { return p.result.Signaled() }
 
-// status returns the command's exit status as a shell reports it.
-func (p *process) status() int {
-	if p.signaled() {
+// Status returns the command's exit status as a shell reports it.
+func (p *Process) Status() int {
+	if p.Signaled() {
 		return 128 + int(p.result.Signal())
 	}
 	return p.result.ExitStatus()
-}
-
-// onTerminal reports whether this process has a controlling terminal.
-func onTerminal() bool {
-	tty, err := os.Open("/dev/tty")
-	if err != nil {
-		return false
-	}
-	tty.Close()
-	return true
 }

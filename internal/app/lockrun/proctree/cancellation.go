@@ -1,4 +1,4 @@
-package lockrun
+package proctree
 
 import (
 	"syscall"
@@ -9,10 +9,19 @@ import (
 // If it takes longer, a new daemon counts as a step, which keeps holders apart.
 const deliveryLag = 60 * time.Millisecond
 
+// CancelRequest describes a terminating signal for the job.
+type CancelRequest struct {
+	Signal syscall.Signal
+	// Delivered is set if the process group from which the command was started has already received Signal.
+	Delivered bool
+	// Noticed is the moment at which the holder learned of a delivered signal.
+	Noticed Moment
+}
+
 // cancellation describes the job at the last terminating signal that the command's group got before the wait for leftovers.
 type cancellation struct {
 	// The signal arrived between earliest and latest. They are equal if the guardian has sent it.
-	earliest, latest moment
+	earliest, latest Moment
 	// signals has that signal and the earlier ones.
 	signals signalSet
 	// groups has the process groups that existed.
@@ -24,14 +33,14 @@ type cancellation struct {
 	unsignaled map[int]bool
 }
 
-// begin records the signal of e, which the job has received or is about to.
-func (c *cancellation) begin(e event) {
-	c.signals.add(e.Signal)
-	if e.Delivered {
-		c.latest = e.Noticed
-		c.earliest = e.Noticed.minus(deliveryLag)
+// begin records the signal of req, which the job has received or is about to.
+func (c *cancellation) begin(req CancelRequest) {
+	c.signals.add(req.Signal)
+	if req.Delivered {
+		c.latest = req.Noticed
+		c.earliest = req.Noticed.minus(deliveryLag)
 	} else {
-		c.latest = currentMoment()
+		c.latest = CurrentMoment()
 		c.earliest = c.latest
 	}
 }
