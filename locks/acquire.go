@@ -119,7 +119,7 @@ func (l *lock) grant(owner []byte, e expiry) (op.Result, error) {
 	if l.tooLargeV1() {
 		return op.Result{Status: op.TooLarge}, nil
 	}
-	return op.Result{Done: true, Int: int64(now)}, l.save()
+	return op.GrantOf(now), l.save()
 }
 
 // restartLease gives a hold a new lease.
@@ -128,5 +128,5 @@ func (l *lock) restartLease(h *foundHold, e expiry) (op.Result, error) {
 	if err := l.update(h); err != nil {
 		return op.Result{}, err
 	}
-	return op.Result{Done: true, Int: int64(h.Token)}, l.save()
+	return op.GrantOf(h.Token), l.save()
 }

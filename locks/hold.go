@@ -43,7 +43,7 @@ func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	if !o.AnyOwner {
 		res, err := releaseOwner(v, o.Name, o.Owner, o.Token, op.EndBreak)
 		if res.Done {
-			res.Int = 1
+			res.SetCount(1)
 		}
 		return res, err
 	}
@@ -54,7 +54,9 @@ func Break(v mvcc.View, o *op.LockBreak) (op.Result, error) {
 	}
 	l.State = State{}
 	l.endings.addRest(op.EndBreak)
-	return op.Result{Done: true, Int: int64(holders)}, l.save()
+	res := op.Result{Done: true}
+	res.SetCount(int64(holders))
+	return res, l.save()
 }
 
 // Expire removes a hold whose lease has ended. A hold that was renewed, extended or granted again

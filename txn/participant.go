@@ -110,14 +110,14 @@ func Resolve(w mvcc.Writer, o *op.Resolve) (op.Result, error) {
 	var res op.Result
 	for _, n := range o.Names {
 		found, err := w.Resolve(n, o.Txn, o.Committed, o.At)
-		if errors.Is(err, mvcc.ErrNoRoom) && res.Int > 0 {
+		if errors.Is(err, mvcc.ErrNoRoom) && res.Count() > 0 {
 			return res, nil
 		}
 		if err != nil {
 			return op.Result{}, err
 		}
 		if found {
-			res.Int++
+			res.AddCount(1)
 		}
 	}
 	res.Done = true

@@ -174,6 +174,6 @@ func DeleteOldRecords(w mvcc.Writer, o *op.DeleteOldRecords) (op.Result, error) 
 	for _, key := range old {
 		b.Delete(key)
 	}
-	res.Int = int64(len(old))
+	res.SetCount(int64(len(old)))
 	return res, nil
 }

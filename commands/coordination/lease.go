@@ -154,7 +154,7 @@ func parseLeaseAdopt(p *command.Parser) command.Request {
 		if err := c.AwaitLeaseEnd(ctx, o.ID, &out.Result); err != nil {
 			return err
 		}
-		c.Reply(command.OrNil(command.Map{{"holder", out.TS}, {"ttl-ms", out.Int}}, out.Done))
+		c.Reply(command.OrNil(command.Map{{"holder", out.TS}, {"ttl-ms", out.TTLMilli()}}, out.Done))
 		return nil
 	}}
 }
@@ -169,7 +169,7 @@ func rebindLease(ctx context.Context, c *command.Call, o *op.LeaseRenew) error {
 		return err
 	}
 	if out[0].Done {
-		detectLoss(c, out[0].Int)
+		detectLoss(c, out[0].TTLMilli())
 	}
 	if err := c.AwaitLeaseEnd(ctx, o.ID, &out[0].Result); err != nil {
 		return err
@@ -212,7 +212,7 @@ func parseLeaseRevoke(p *command.Parser) command.Request {
 	}
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		res, err := revokeLease(ctx, c, get, holder)
-		if err == nil && res.Done && res.Int > 0 {
+		if err == nil && res.Done && res.Count() > 0 {
 			c.Written.NoteAll() // The result does not name the lease's keys.
 		}
 		if err == nil {
@@ -241,7 +241,8 @@ func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet, holder 
 	if !res.Done {
 		cause = res.EndCause()
 	}
-	res.Int, err = lessor.RevokeIn(ctx, c.Doer, get.ID, cause)
+	released, err := lessor.RevokeIn(ctx, c.Doer, get.ID, cause)
+	res.SetCount(released)
 	return res, err
 }
 
@@ -274,10 +275,10 @@ func parseLeaseInfo(p *command.Parser) command.Request {
 		}
 		if at.InTxn { // Only the leader knows the remaining time.
 			if now := at.Backend.Do(ctx, []op.Op{get})[0]; now.Done && now.TS == lease.TS {
-				lease.Int = now.Int
+				lease.SetTTLMilli(now.TTLMilli())
 			}
 		}
-		at.Reply(command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.Int}, {"keys", keys}, {"locks", holds}})
+		at.Reply(command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.TTLMilli()}, {"keys", keys}, {"locks", holds}})
 		return nil
 	})
 }

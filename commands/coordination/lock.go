@@ -183,7 +183,7 @@ func parseLockInfo(p *command.Parser) command.Request {
 			w.Null()
 			return
 		}
-		writeLock(w, name, a.First().Lock, a.First().Int)
+		writeLock(w, name, a.First().Lock, a.First().Waiters())
 	})
 }
 

@@ -43,7 +43,7 @@ func parseLockQueue(p *command.Parser) command.Request {
 		c.W.Array(len(r.Sub))
 		for _, waiter := range r.Sub {
 			mode, _ := lockMode(waiter.Lock)
-			c.Reply(command.Map{{"owner", string(waiter.Lock.Holds[0].Owner)}, {"mode", mode}, {"waited-ms", waiter.Int}})
+			c.Reply(command.Map{{"owner", string(waiter.Lock.Holds[0].Owner)}, {"mode", mode}, {"waited-ms", waiter.WaitedMilli()}})
 		}
 		return nil
 	}}

@@ -33,7 +33,3 @@ func (c EndCause) At(v ClusterVersion) EndCause {
 	}
 	return c
 }
-
-// EndCause returns the cause in an element of the result of LockHistory, or in the result of a
-// LeaseGet that is not Done.
-func (r *Result) EndCause() EndCause { return EndCause(r.Int) }

@@ -107,7 +107,7 @@ func (o *ConsumerDelete) size() int    { return headBytes + len(o.Key) + len(o.G
 
 // GroupRead delivers the entries after the group's position to a consumer. They become pending unless
 // NoAck is set. With History it delivers the consumer's pending entries above After again.
-// Result: Int is the number of entries that the group has still to deliver, and Stream: Entries.
+// Result: Undelivered, and Stream: Entries.
 type GroupRead struct {
 	write
 	Key      []byte
@@ -179,7 +179,7 @@ func (o *GroupAutoClaim) size() int {
 	return streamOpBytes + len(o.Key) + len(o.Group) + len(o.Consumer)
 }
 
-// GroupProbe tells whether a GroupRead would deliver. Result: Int as for GroupRead, and Stream: Delivery.
+// GroupProbe tells whether a GroupRead would deliver. Result: Undelivered, and Stream: Delivery.
 type GroupProbe struct {
 	read
 	Key   []byte

@@ -72,7 +72,7 @@ func (o *LeaseGrant) Target() Name { return o.ID.Name() }
 func (o *LeaseGrant) size() int    { return headBytes + len(o.User) }
 
 // LeaseRenew restarts a lease. Result: Found if its record exists. Done unless it is sealed, and
-// then Int is its length. With SetSlack, the status is Mismatch unless Binding is that of the lease.
+// then TTLMilli is its length. With SetSlack, the status is Mismatch unless Binding is that of the lease.
 type LeaseRenew struct {
 	write
 	ID         LeaseID
@@ -120,7 +120,7 @@ func (o *LeaseDelete) Target() Name { return o.ID.Name() }
 func (o *LeaseDelete) size() int    { return headBytes }
 
 // LeaseGet reads a lease. Result: Found if its record exists, and Done unless it is sealed. TS is the
-// timestamp of the latest renewal. Int is the length, which the leader replaces with the remaining
+// timestamp of the latest renewal. TTLMilli is the length, which the leader replaces with the remaining
 // time. The result for a sealed lease has only an EndCause.
 type LeaseGet struct {
 	read

@@ -30,7 +30,7 @@ func init() {
 	register[LockImport](Info{MinVersion: V2})
 }
 
-// LockAcquire tries to acquire a lock. Result: Done, and Int is the fencing token. Done is false if
+// LockAcquire tries to acquire a lock. Result: Done and Token. Done is false if
 // other owners hold the lock. Found reports that the owner was already a holder. The status is
 // Mismatch if the holders use a different number of permits, and Exists if the owner's hold does not
 // have the required Token.
@@ -143,8 +143,7 @@ func (*LockRelease) Kind() Kind     { return KindUnlock }
 func (o *LockRelease) Target() Name { return Lock(o.Name) }
 func (o *LockRelease) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
 
-// LockExtend restarts an owner's lease with a length of TTLMilli. Result: Done, and Int is the
-// fencing token.
+// LockExtend restarts an owner's lease with a length of TTLMilli. Result: Done and Token.
 type LockExtend struct {
 	write
 	Name     []byte
@@ -158,7 +157,7 @@ func (*LockExtend) Kind() Kind     { return KindLockExtend }
 func (o *LockExtend) Target() Name { return Lock(o.Name) }
 func (o *LockExtend) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
 
-// LockBreak removes one holder of a lock, or all holders with AnyOwner. Result: Int is the number
+// LockBreak removes one holder of a lock, or all holders with AnyOwner. Result: Count is the number
 // of holders removed.
 type LockBreak struct {
 	write
@@ -188,14 +187,14 @@ type LockExpire struct {
 // ReleaseGrant returns the operation that ends a new hold of which its client will not learn. It
 // names the grant, so it cannot end a later hold of the same owner.
 func ReleaseGrant(request *LockAcquire, grant *Result) *LockExpire {
-	return &LockExpire{Name: request.Name, Owner: request.Owner, Granted: Timestamp(grant.Int), Cause: EndUnlock}
+	return &LockExpire{Name: request.Name, Owner: request.Owner, Granted: grant.Token(), Cause: EndUnlock}
 }
 
 func (*LockExpire) Kind() Kind     { return KindLockExpire }
 func (o *LockExpire) Target() Name { return Lock(o.Name) }
 func (o *LockExpire) size() int    { return headBytes + len(o.Name) + len(o.Owner) }
 
-// LockInfo reads a lock. Result: Found, Lock, and Int is the number of waiters. The status is
+// LockInfo reads a lock. Result: Found, Lock and Waiters. The status is
 // TooLarge if the holders do not fit into a result.
 type LockInfo struct {
 	read

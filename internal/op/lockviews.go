@@ -12,7 +12,7 @@ func init() {
 
 // LockQueue lists the first Limit waiters of a lock, which only the leader knows. Result: Sub has
 // one element for each waiter, whose Lock has the requested mode and one hold with the owner, and
-// whose Int is the time waited in milliseconds. Int counts the waiters that Sub omits because their
+// which has WaitedMilli. PendingGrants counts the waiters that Sub omits because their
 // grant is proposed but not applied.
 type LockQueue struct {
 	read

@@ -66,8 +66,8 @@ const (
 // WriterTurn reserves names in one partition for a writer that is not a pessimistic transaction. Like a
 // PessimisticLock, it acts only on the leader's memory. Names must have an element.
 //
-// Result: Done if none of the names is locked. Otherwise TS is the youngest transaction that has locked one, and Int
-// is the longest GraceMilli of those transactions. The operation does not wait if TS is younger than After.
+// Result: Done if none of the names is locked. Otherwise TS is the youngest transaction that has locked one, and
+// GraceMilli is the longest grace of those transactions. The operation does not wait if TS is younger than After.
 type WriterTurn struct {
 	read
 	Act   TurnAction

@@ -48,7 +48,7 @@ func (o *Scan) size() int {
 	return 2*headBytes + spanSize(o.From, o.To) + len(o.Prefix) + len(o.Match) + len(o.Start) + len(o.End)
 }
 
-// Count counts the live keys of one name space in a range, in all databases. Result: Int.
+// Count counts the live keys of one name space in a range, in all databases. Result: Count.
 type Count struct {
 	read
 	Space Space
@@ -73,7 +73,7 @@ type CountDatabase struct {
 func (*CountDatabase) Kind() Kind { return KindCountDatabase }
 
 // DeleteRange deletes up to Limit keys in a range whose version is not newer than UpTo. Only nodes of
-// release 1.1.0 send it, for FLUSHALL. Result: Int is the number of keys deleted. Next is the
+// release 1.1.0 send it, for FLUSHALL. Result: Count is the number of keys deleted. Next is the
 // position to resume from, or nil when the range is done.
 type DeleteRange struct {
 	write
@@ -115,7 +115,7 @@ func (*EndFlush) Target() Name { return Name{} }
 func (o *EndFlush) size() int  { return headBytes + nameSize(o.Target()) }
 
 // Collect runs one pass of MVCC GC on a range: it deletes versions that no read at or above the
-// safe point can see. Result: Int is the number of versions deleted. Next is the position to resume
+// safe point can see. Result: Count is the number of versions deleted. Next is the position to resume
 // from, or nil when the range is done.
 type Collect struct {
 	write

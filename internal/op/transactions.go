@@ -338,7 +338,7 @@ func (o *FindIntents) span() (from, to Position) { return o.From, o.To }
 func (o *FindIntents) size() int                 { return headBytes + spanSize(o.From, o.To) }
 
 // Resolve turns a transaction's intents on Names into versions at At, or removes them if it was
-// aborted. Result: Int is the number of intents resolved. Done is false if they did not all fit
+// aborted. Result: Count is the number of intents resolved. Done is false if they did not all fit
 // into one entry; the caller must then send it again.
 type Resolve struct {
 	write
@@ -364,7 +364,7 @@ func (o *DeleteRecord) Target() Name { return o.Primary }
 func (o *DeleteRecord) size() int    { return headBytes + nameSize(o.Target()) }
 
 // DeleteOldRecords deletes up to Limit records under Primary, oldest first, of transactions that
-// started before Before and are finished and resolved. Result: Int is the number deleted, and Done
+// started before Before and are finished and resolved. Result: Count is the number deleted, and Done
 // if no more remain.
 type DeleteOldRecords struct {
 	write

@@ -116,7 +116,7 @@ func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timesta
 			if out.Err != nil || !out.Done {
 				names = append(names, parts[i]...)
 			}
-			progress = progress || out.Err == nil && out.Int > 0
+			progress = progress || out.Err == nil && out.Count() > 0
 		}
 		switch {
 		case progress:

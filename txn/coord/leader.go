@@ -60,7 +60,7 @@ func (x *execution) atLeader(ctx context.Context) error {
 		local = nil
 		return encodeJob(x.job, x.keys)
 	})
-	x.unchanged = res.Status == op.OK && res.Int == wroteNothing
+	x.unchanged = res.WroteNothing()
 	switch {
 	case err != nil:
 		return err
@@ -68,7 +68,7 @@ func (x *execution) atLeader(ctx context.Context) error {
 		x.claims, err = codec.Decode[[]op.Name](res.Value)
 		return cmp.Or(err, errNeedsTurn)
 	case res.Status != op.OK:
-		x.latched = x.latched || res.Status == op.Unsupported && res.Int >= manyPages
+		x.latched = x.latched || res.Status == op.Unsupported && res.PagesUsed() >= manyPages
 		return errDeclined
 	case local != nil:
 		x.out.Done = res.Done
@@ -99,14 +99,11 @@ type leaderRun struct {
 // recordedReplyBytes is the size of the largest reply that is recorded with a shipped transaction.
 const recordedReplyBytes = 1 << 10
 
-// wroteNothing is the Int of a successful leaderRun that is router.Attempt.Unchanged.
-const wroteNothing = 1
-
 // metLock reports whether a leaderRun has ended at a pessimistic lock.
 func metLock(res *op.Result) bool { return res.Status == op.Unsupported && len(res.Value) > 0 }
 
 // run makes attempts until one is valid. The result is Done unless a watch failed. Its status is
-// op.Unsupported if the transaction cannot run here, and Int then counts the pages that it has used.
+// op.Unsupported if the transaction cannot run here, and it then has PagesUsed.
 //
 // If a pessimistic lock is the reason, Value has the transaction's claims. The client's node waits for the turn, because
 // only it can see whether the client is still there.
@@ -117,7 +114,9 @@ func (l *leaderRun) run(ctx context.Context) (op.Result, error) {
 		res, err := l.attempt(ctx)
 		switch {
 		case err == errDeclined || res.Status == op.TooLarge || res.Status == op.Oversized:
-			return op.Result{Status: op.Unsupported, Int: int64(l.pages)}, nil
+			declined := op.Result{Status: op.Unsupported}
+			declined.SetPagesUsed(int64(l.pages))
+			return declined, nil
 		case err == keyqueue.ErrLocked:
 			return op.Result{Status: op.Unsupported, Value: codec.Append(nil, &l.claims)}, nil
 		case err == errNeedsApplied || errors.Is(err, partition.ErrQueueFull) && !l.applied:
@@ -183,7 +182,7 @@ func (l *leaderRun) attempt(ctx context.Context) (op.Result, error) {
 		l.claims = t.set.claims()
 	}
 	if err == nil && len(records) == 0 {
-		res.Int = wroteNothing
+		res.SetWroteNothing()
 	}
 	res.Done = done || failure != nil
 	return res, err

@@ -115,10 +115,10 @@ func (t *tx) count(ctx context.Context, o *op.Count, db op.DB) (op.Result, error
 			continue
 		}
 		if n.seen.Live {
-			res.Int--
+			res.AddCount(-1)
 		}
 		if !n.next.Deleted {
-			res.Int++
+			res.AddCount(1)
 		}
 	}
 	return res, nil

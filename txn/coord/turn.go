@@ -45,7 +45,7 @@ func (l *leaderRun) runShipped(ctx context.Context) (res op.Result, err error) {
 			return router.Attempt{}
 		}
 		res, err = l.run(ctx)
-		return router.Attempt{Locked: metLock(&res), Claims: l.claims, Unchanged: res.Status == op.OK && res.Int == wroteNothing}
+		return router.Attempt{Locked: metLock(&res), Claims: l.claims, Unchanged: res.WroteNothing()}
 	})
 	return res, err
 }

@@ -199,7 +199,7 @@ func (t *tx) completeLockInfo(ctx context.Context, o op.Op, res *op.Result) erro
 	if err != nil || stored.Lock == nil {
 		return err
 	}
-	res.Int = stored.Int
+	res.SetWaiters(stored.Waiters())
 	byOwner := make(map[string]op.Hold, len(stored.Lock.Holds))
 	for _, h := range stored.Lock.Holds {
 		byOwner[string(h.Owner)] = h

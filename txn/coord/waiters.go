@@ -59,7 +59,7 @@ func (t *tx) awaited(ctx context.Context, locks ...[]byte) (*op.Name, error) {
 			return nil, out.Err
 		case len(out.Sub) > 0:
 			return new(op.Lock(locks[i])), nil
-		case out.Int > 0 || out.Status != op.OK:
+		case out.PendingGrants() > 0 || out.Status != op.OK:
 			return nil, commit.Conflict(commit.Changing, op.Lock(locks[i]))
 		}
 	}

@@ -359,6 +359,7 @@ func (l *loader) count(ctx context.Context) (Restored, error) {
 	out := l.n.Router().Do(ctx, []op.Op{&op.Count{Space: op.SpaceKey}, &op.Count{Space: op.SpaceSeq}, &op.Count{Space: op.SpaceLock}})
 	r := l.restored
 	r.Ahead, _ = l.n.TSO().Ahead()
-	r.Keys, r.Sequences, r.Locks, r.Exhausted = out[0].Int, out[1].Int, out[2].Int, len(l.exhausted)
+	r.Keys, r.Sequences, r.Locks = out[0].Count(), out[1].Count(), out[2].Count()
+	r.Exhausted = len(l.exhausted)
 	return r, errors.Join(out[0].Err, out[1].Err, out[2].Err)
 }

@@ -44,8 +44,8 @@ func (k *Keys) Check(through int) {
 	}
 	out := k.c.Do(through, &op.Count{Space: op.SpaceKey}, &op.Scan{Space: op.SpaceKey, Limit: 1 << 20},
 		&op.Scan{Space: op.SpaceKey, Limit: 1 << 20, ByName: true})
-	if out[0].Int != int64(len(k.All)) || len(out[1].Items) != len(k.All) || len(out[2].Items) != len(k.All) {
-		k.c.t.Fatalf("%d keys are counted, %d and %d listed, of %d", out[0].Int, len(out[1].Items), len(out[2].Items), len(k.All))
+	if out[0].Count() != int64(len(k.All)) || len(out[1].Items) != len(k.All) || len(out[2].Items) != len(k.All) {
+		k.c.t.Fatalf("%d keys are counted, %d and %d listed, of %d", out[0].Count(), len(out[1].Items), len(out[2].Items), len(k.All))
 	}
 	for i := range out[1].Items[1:] {
 		a, b := out[1].Items[i].Key, out[1].Items[i+1].Key

@@ -136,8 +136,8 @@ func (c *Collector) collectSpan(ctx context.Context, r *partition.Replica, span 
 		if res.Status != op.OK {
 			return false
 		}
-		c.collected.Add(uint64(res.Int))
-		if !c.throttle(ctx, float64(res.Int)) {
+		c.collected.Add(uint64(res.Count()))
+		if !c.throttle(ctx, float64(res.Count())) {
 			return false
 		}
 		if res.Next == nil {

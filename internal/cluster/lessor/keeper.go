@@ -78,7 +78,7 @@ func (s *Service) Rebind(ctx context.Context, c *Connection, renew op.LeaseRenew
 	}
 	out := s.replaceBinding(ctx, renew, SlackMilli, gone)
 	if out.Err == nil && out.Done {
-		s.keeper.add(&kept{id: renew.ID, binding: out.TS, ttlMilli: out.Int, conn: c})
+		s.keeper.add(&kept{id: renew.ID, binding: out.TS, ttlMilli: out.TTLMilli(), conn: c})
 	}
 	return out
 }
@@ -244,8 +244,8 @@ func (k *keeper) renew(batch []*kept) {
 			k.drop(e)
 		case !applied:
 			k.schedule(e, renewRetry)
-		case e.conn == nil || e.ttlMilli != out[i].Int: // LEASE RENEW may change the length.
-			e.ttlMilli = out[i].Int
+		case e.conn == nil || e.ttlMilli != out[i].TTLMilli(): // LEASE RENEW may change the length.
+			e.ttlMilli = out[i].TTLMilli()
 			k.schedule(e, 0)
 		default:
 			k.schedule(e, max(interval(e.ttlMilli)-time.Since(sent), 0))

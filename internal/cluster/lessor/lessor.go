@@ -137,7 +137,7 @@ func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error
 		return false, nil
 	}
 	taken := record.Found && !o.Shared && o.Permits <= 1
-	return len(queue.Sub) > 0 || queue.Int > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
+	return len(queue.Sub) > 0 || queue.PendingGrants() > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
 }
 
 // unavailable returns the error of a read that can save a write, if that write would fail too after a second timeout.

@@ -14,7 +14,7 @@ import (
 	"kahuna/txn/coord"
 )
 
-// Revoke ends a lease. The result is that of the LeaseSeal. If it is Done, Int is the number of keys
+// Revoke ends a lease. The result is that of the LeaseSeal. If it is Done, Count is the number of keys
 // and holds that were released. If binding is not nil, the status is Mismatch unless the lease has it.
 func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Timestamp) op.Outcome {
 	id := seal.ID
@@ -35,7 +35,7 @@ func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Ti
 	if err == nil && released < 0 {
 		released, err = s.countReleased(ctx, id)
 	}
-	out.Int = released
+	out.SetCount(released)
 	if err != nil {
 		out.Err = fmt.Errorf("%w: lease %d is revoked, but its names may not be released yet; repeat LEASE REVOKE until it returns nil: %s",
 			router.ErrUncertain, id, router.Cause(err))

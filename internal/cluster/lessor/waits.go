@@ -118,7 +118,7 @@ func (w *Waits) planCheck(id op.LeaseID, lease *op.Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e := w.byID[id]; e != nil {
-		e.recheck.Reset(max(time.Duration(min(lease.Int, recheckMax.Milliseconds()))*time.Millisecond, recheckMin))
+		e.recheck.Reset(max(time.Duration(min(lease.TTLMilli(), recheckMax.Milliseconds()))*time.Millisecond, recheckMin))
 	}
 }
 

@@ -108,14 +108,14 @@ func (r *Router) count(ctx context.Context, at op.Timestamp, o *op.Count, how mo
 	taskgroup.Each(r.State().Parts(o.From, o.To), rangeParallelism, func(p placement.Range) {
 		last := r.forEachPart(ctx, p.From, p.To, func(from, to op.Position) (op.Outcome, bool) {
 			out := r.runPart(ctx, at, wrap(op.Count{Space: o.Space, From: from, To: to}), how)
-			sum.Add(out.Int)
+			sum.Add(out.Count())
 			return out, out.Succeeded()
 		})
 		if !last.Succeeded() {
 			failed.CompareAndSwap(nil, &last)
 		}
 	})
-	return *cmp.Or(failed.Load(), &op.Outcome{Result: op.Result{Int: sum.Load()}})
+	return *cmp.Or(failed.Load(), &op.Outcome{Result: op.CountOf(sum.Load())})
 }
 
 // export returns one page from the first partition of a range. Next is the end of the page or of

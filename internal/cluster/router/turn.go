@@ -177,7 +177,7 @@ func (u *turn) ask(ctx context.Context, after op.TxnID, left time.Duration) (hol
 	u.grace = 0
 	for i := range out {
 		holder = max(holder, out[i].TS)
-		u.grace = max(u.grace, time.Duration(out[i].Int)*time.Millisecond)
+		u.grace = max(u.grace, time.Duration(out[i].GraceMilli())*time.Millisecond)
 		err = cmp.Or(err, out[i].Err)
 	}
 	return holder, err

@@ -204,5 +204,5 @@ func (t *KeyTable) inspect(q *keyQueue) (found inspection, ok bool) {
 	if err != nil || view.Delivery == nil {
 		return inspection{filled: true}, out.Err == nil
 	}
-	return inspection{filled: out.Int > 0, delivery: *view.Delivery}, true
+	return inspection{filled: out.Undelivered() > 0, delivery: *view.Delivery}, true
 }

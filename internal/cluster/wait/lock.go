@@ -206,7 +206,7 @@ func (w *lockWait) write() {
 // while it is valid, and a TTL that starts now.
 func (w *lockWait) renew(grant *op.Result) op.Outcome {
 	renew := op.LockRenew(*w.Acquire)
-	renew.Token, renew.Replace, renew.Since = op.Timestamp(grant.Int), false, 0 // The token protects a later hold.
+	renew.Token, renew.Replace, renew.Since = grant.Token(), false, 0 // The token protects a later hold.
 	if out := w.do(&renew); out.Done {
 		out.Found = grant.Found
 		return out

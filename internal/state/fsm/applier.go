@@ -371,11 +371,11 @@ func (a *applier) deleteRange(w mvcc.Writer, o *op.DeleteRange, ts op.Timestamp)
 			return true, nil
 		}
 		n = n.Clone()
-		if res.Int >= limit || bytes >= deleteBytesMax {
+		if res.Count() >= limit || bytes >= deleteBytesMax {
 			res.Next = &op.Position{Slot: n.Slot(), Name: n.Key}
 			return false, nil
 		}
-		res.Int++
+		res.AddCount(1)
 		bytes += 4*(len(n.Key)+len(n.Sub)+mvcc.RowBytes) + len(r.Value)
 		_, err := a.work.Delete(n)
 		return true, err

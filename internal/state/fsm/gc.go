@@ -38,7 +38,9 @@ func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, 
 	limits := mvcc.CollectLimits{Bytes: collectBytesMax, Rows: collectRowsMax}
 	done, err := w.Collect(o.Space, o.From, sub, o.To, a.next.Safe, limits)
 	a.freed.Add(done.Bytes)
-	return op.Result{Done: err == nil, Int: int64(done.Versions), Next: done.Next, Value: done.NextSub}, err
+	res := op.Result{Done: err == nil, Next: done.Next, Value: done.NextSub}
+	res.SetCount(int64(done.Versions))
+	return res, err
 }
 
 // Freed returns approximately how many bytes deletions, GC and clearing have freed in Badger since the

@@ -66,7 +66,9 @@ func (v *lockVersion) appendEnded(to []op.Result, ended []op.Hold, at op.Timesta
 	for i := range ended {
 		cause := endings.Cause(&ended[i])
 		if i == 0 || to[len(to)-1].EndCause() != cause {
-			to = append(to, op.Result{TS: at, Int: int64(cause), Lock: &op.LockState{Shared: v.Shared, Permits: v.Permits}})
+			element := op.Result{TS: at, Lock: &op.LockState{Shared: v.Shared, Permits: v.Permits}}
+			element.SetEndCause(cause)
+			to = append(to, element)
 		}
 		last := to[len(to)-1].Lock
 		last.Holds = append(last.Holds, ended[i])

@@ -24,7 +24,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 		return op.Result{}, err
 	}
 	if n, ok, err := m.countFromCounters(r, at, o); ok || err != nil {
-		return outcome(op.Result{Int: n}, err)
+		return outcome(op.CountOf(n), err)
 	}
 	if h, ok := o.(*op.LockHistory); ok {
 		return outcome(m.lockHistory(r, at, h))
@@ -116,11 +116,11 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 	case *op.Count:
 		var n int64
 		err := v.WithoutValues().Scan(o.Space, o.From, o.To, countIn(&n))
-		return op.Result{Int: n}, err
+		return op.CountOf(n), err
 	case *op.CountDatabase:
 		var n int64
 		err := v.WithoutValues().ScanDatabase(o.DB, o.Space, o.From, o.To, countIn(&n))
-		return op.Result{Int: n}, err
+		return op.CountOf(n), err
 	case *op.Export:
 		return export(v, o)
 	case *op.ExportVersions:

@@ -149,7 +149,7 @@ func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
 		res.TS = l.Binding
 		save = l.put
 	}
-	res.Int = l.TTLMilli
+	res.SetTTLMilli(l.TTLMilli)
 	return res, save()
 }
 
@@ -170,9 +170,10 @@ func seal(v mvcc.View, o *op.LeaseSeal) (op.Result, error) {
 func get(v mvcc.View, o *op.LeaseGet) (op.Result, error) {
 	l, res, err := load(v, o.ID, &o.Caller)
 	if res.Done {
-		res.TS, res.Int = l.Renewed, l.TTLMilli
+		res.TS = l.Renewed
+		res.SetTTLMilli(l.TTLMilli)
 	} else if res.Found {
-		res.Int = int64(l.Cause)
+		res.SetEndCause(l.Cause)
 	}
 	return res, err
 }

@@ -141,7 +141,7 @@ func (c *consumer) read(o *op.GroupRead) op.Result {
 		}
 	}
 	res := resultOf(op.StreamResult{Entries: entries})
-	res.Int = int64(to - from - len(entries))
+	res.SetUndelivered(int64(to - from - len(entries)))
 	return res
 }
 

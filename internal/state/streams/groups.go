@@ -117,7 +117,7 @@ func (g *group) lag() (lag int64, known bool) {
 func (g *group) probe() op.Result {
 	res := resultOf(op.StreamResult{Delivery: &op.DeliveryState{Generation: g.s.stored.Generation(), Signals: g.s.signals}})
 	from, to := g.undelivered()
-	res.Int = int64(to - from)
+	res.SetUndelivered(int64(to - from))
 	return res
 }
 

@@ -80,7 +80,7 @@ func (a *PessimisticLocks) updateTurn(o *op.WriterTurn) (res op.Result, dropped 
 			a.drop(l.by)
 		default:
 			if a.clock.Mono() < l.by.graceEnds {
-				res.Int = max(res.Int, l.by.graceMilli)
+				res.SetGraceMilli(max(res.GraceMilli(), l.by.graceMilli))
 			}
 			if l.by.id > youngest {
 				youngest, dropped = l.by.id, l.by.whenDropped()

@@ -123,6 +123,6 @@ func (l *leases) remainingOf(o *op.LeaseGet, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.byHold[recordKey(o.Target())]; e != nil && e.granted == res.TS && !e.sealed {
-		res.Int = min(res.Int, max(0, (e.ends-l.now()).Milliseconds()))
+		res.SetTTLMilli(min(res.TTLMilli(), max(0, (e.ends-l.now()).Milliseconds())))
 	}
 }

@@ -168,9 +168,11 @@ func (s *Table) Annotate(ops []op.Op, results []op.Result) {
 		res := &results[i]
 		if info, ok := o.(*op.LockInfo); ok && res.Lock != nil {
 			s.leases.remaining(info.Name, res.Lock)
-			res.Int = int64(s.waiters.waiting(info.Name))
+			res.SetWaiters(int64(s.waiters.waiting(info.Name)))
 		} else if queue, ok := o.(*op.LockQueue); ok && res.Status == op.OK {
-			res.Sub, res.Int = s.waiters.list(queue.Name, int(queue.Limit))
+			waiters, pendingGrants := s.waiters.list(queue.Name, int(queue.Limit))
+			res.Sub = waiters
+			res.SetPendingGrants(pendingGrants)
 		} else if get, ok := o.(*op.LeaseGet); ok && res.Done {
 			s.leases.remainingOf(get, res)
 		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {

@@ -133,7 +133,9 @@ func (l *waitQueue) list(limit int, now time.Duration) (waiters []op.Result) {
 	for e := l.waiting.Front(); e != nil && len(waiters) < limit; e = e.Next() {
 		p := e.Value.(*waiter)
 		wanted := op.LockState{Shared: p.request.Shared, Permits: p.request.Permits, Holds: []op.Hold{{Owner: p.request.Owner}}}
-		waiters = append(waiters, op.Result{Lock: &wanted, Int: (now - p.since).Milliseconds()})
+		element := op.Result{Lock: &wanted}
+		element.SetWaitedMilli((now - p.since).Milliseconds())
+		waiters = append(waiters, element)
 	}
 	return waiters
 }
