@@ -15,9 +15,9 @@ import (
 // If a request times out on that connection, the next attempt opens a new one, which the server may refuse. The old
 // connection therefore stays open as the overdue one, until a request of a holder succeeds or its replies arrive (late.go).
 
-// cancelGrace is how long a cancelled request may still use the reserved connection. An interruption
+// cancelDelay is how long a cancelled request may still use the reserved connection. An interruption
 // makes the connection overdue.
-const cancelGrace = 100 * time.Millisecond
+const cancelDelay = 100 * time.Millisecond
 
 // reserve makes the connection of c the reserved one. c gets the previous one, if there is any.
 func (p *Pool) reserve(c *Client) {
@@ -104,7 +104,7 @@ func (p *Pool) takeIfRefused(c *Client, err error) *Client {
 
 // useTaken calls do with a Client from take, and gives its connection back.
 func (p *Pool) useTaken(ctx context.Context, taken *Client, do func(context.Context, *Client) error) error {
-	ctx, cancel := withGrace(ctx)
+	ctx, cancel := withCancelDelay(ctx)
 	defer cancel()
 	taken.keepOverdue = p.keepOverdue
 	err := do(ctx, taken)
@@ -246,11 +246,11 @@ func (p *Pool) useApart(ctx context.Context, c *Client, do func(context.Context,
 	return err
 }
 
-// withGrace returns a context that has the deadline of ctx and is cancelled cancelGrace after it.
-func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+// withCancelDelay returns a context that has the deadline of ctx and is cancelled cancelDelay after it.
+func withCancelDelay(ctx context.Context) (context.Context, context.CancelFunc) {
 	late, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		sleep(late, cancelGrace)
+		sleep(late, cancelDelay)
 		cancel(context.Cause(ctx))
 	})
 	bounded, release := late, context.CancelFunc(func() {})

@@ -15,8 +15,8 @@ import (
 	"kahuna/tests/bench/workload"
 )
 
-// grace bounds the wait for operations in flight at the end of a cell.
-const grace = 5 * time.Second
+// inFlightTimeout bounds the wait for operations in flight at the end of a cell.
+const inFlightTimeout = 5 * time.Second
 
 // contentionWarmup is the time that nodes need to find the keys for which transactions across partitions contend.
 const contentionWarmup = 2 * time.Second
@@ -67,7 +67,7 @@ func (r *stageRun) jobs() (rows [][]job) {
 
 // plan returns the plan of one round.
 func (r *stageRun) plan(j job) load.Plan {
-	plan := load.Plan{Warmup: r.measure / 8, Measure: r.measure, Grace: grace, Rate: r.options.rate}
+	plan := load.Plan{Warmup: r.measure / 8, Measure: r.measure, Grace: inFlightTimeout, Rate: r.options.rate}
 	setup := j.target.group.setup
 	// A cell that waits for several round trips per operation needs longer to reach its rate.
 	plan.Warmup += 10 * setup.RoundTrip

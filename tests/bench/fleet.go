@@ -124,7 +124,7 @@ func (r *fleetRun) shortened(d time.Duration) time.Duration {
 }
 
 func (r *fleetRun) writeBeside(ctx context.Context, d time.Duration) load.Result {
-	return r.fleet.WriteBeside(ctx, load.Plan{Warmup: r.measure / 8, Measure: d, Grace: grace, Rate: r.target.group.setup.Rate})
+	return r.fleet.WriteBeside(ctx, load.Plan{Warmup: r.measure / 8, Measure: d, Grace: inFlightTimeout, Rate: r.target.group.setup.Rate})
 }
 
 // idleRound measures the nodes while nothing changes, and then the latency of other writes.

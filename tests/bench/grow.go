@@ -54,7 +54,7 @@ func (r *stageRun) growTarget(ctx context.Context, t *target) error {
 		if err != nil {
 			return err
 		}
-		round := roundOf(load.Run(ctx, load.Plan{Measure: growStep, Grace: grace}, workers, load.Window{Begin: func() {}, End: func() {}}), meter{})
+		round := roundOf(load.Run(ctx, load.Plan{Measure: growStep, Grace: inFlightTimeout}, workers, load.Window{Begin: func() {}, End: func() {}}), meter{})
 		if round.Validate(); round.Failure != "" {
 			return fmt.Errorf("after %v: %s", time.Since(began).Round(time.Second), round.Failure)
 		}

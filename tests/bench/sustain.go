@@ -103,7 +103,7 @@ func (r *sustainedRun) collect(ctx context.Context) {
 func (r *sustainedRun) pass(ctx context.Context, t *target, label string) *report.Cell {
 	cell := report.NewCell(t.found.Name, t.group.workloads[0])
 	r.say("%s: %s on %s for %v", label, cell.Title, cell.System, r.measure)
-	plan := load.Plan{Warmup: sustainWarmup, Measure: r.measure, Grace: grace, Rate: r.options.rate, Interval: time.Second}
+	plan := load.Plan{Warmup: sustainWarmup, Measure: r.measure, Grace: inFlightTimeout, Rate: r.options.rate, Interval: time.Second}
 	round := cell.Add(r.measureCell(ctx, job{t, cell}, plan, label))
 	r.say("%s: %s", label, round.Line())
 	if err := t.inst.Exited(); err != nil {

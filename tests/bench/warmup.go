@@ -114,7 +114,7 @@ func (j job) speed(ctx context.Context, d time.Duration) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	result := load.Run(ctx, load.Plan{Measure: d, Grace: grace}, workers, load.Window{Begin: func() {}, End: func() {}})
+	result := load.Run(ctx, load.Plan{Measure: d, Grace: inFlightTimeout}, workers, load.Window{Begin: func() {}, End: func() {}})
 	if j.cell.Workload.Paced() && result.Right > 0 {
 		return 1 / result.Latency.Quantile(0.5).Seconds(), result.Broken
 	}

@@ -139,7 +139,7 @@ func (a *attempt) recover() (op.Timestamp, error) {
 	// The push has found no record. The commit point has not been applied, unless another node has finished
 	// the transaction and deleted the record.
 	now, err := a.d.router.Now(ctx, 1)
-	if a.pending || err != nil || now > a.lastTimestamp().Add(gc.RecordGrace.Milliseconds()) {
+	if a.pending || err != nil || now > a.lastTimestamp().Add(gc.RecordAbandonDelay.Milliseconds()) {
 		return 0, errOutcomeLost
 	}
 	a.anchors = a.anchors[1:] // The aborted record must stay, because the commit point may still be in flight.

@@ -14,18 +14,18 @@ import (
 
 // A node starts with the users and settings of its meta replica, which lacks the changes made while the
 // node was down. It therefore admits no client until it has caught up. A node without a majority cannot
-// catch up, and operators need its status, so it admits clients after catchUpGrace. They reach no data
+// catch up, and operators need its status, so it admits clients after catchUpWaitMax. They reach no data
 // before it has caught up.
 const (
-	catchUpGrace = 2 * time.Second
-	catchUpPause = 20 * time.Millisecond // after a failed attempt
+	catchUpWaitMax = 2 * time.Second
+	catchUpPause   = 20 * time.Millisecond // after a failed attempt
 )
 
 // catchUp is the progress of a starting node toward the users and settings of its cluster.
 type catchUp struct {
-	graceEnd time.Time
-	done     chan struct{}
-	led      atomic.Bool // the node has applied a change as a leader
+	waitEnd time.Time
+	done    chan struct{}
+	led     atomic.Bool // the node has applied a change as a leader
 }
 
 func (c *catchUp) noteChange() {
@@ -34,11 +34,11 @@ func (c *catchUp) noteChange() {
 	}
 }
 
-// wait blocks until the node has caught up, for at most catchUpGrace.
+// wait blocks until the node has caught up, for at most catchUpWaitMax.
 func (c *catchUp) wait() {
 	select {
 	case <-c.done:
-	case <-time.After(catchUpGrace):
+	case <-time.After(catchUpWaitMax):
 	}
 }
 
@@ -48,14 +48,14 @@ func (k *kahunaNode) mayAdmit() bool {
 	case <-k.catchUp.done:
 		return k.knowsCluster()
 	default:
-		return !time.Now().Before(k.catchUp.graceEnd) && k.node.Router().KnownLeader(fsm.Meta) == "" && k.knowsCluster()
+		return !time.Now().Before(k.catchUp.waitEnd) && k.node.Router().KnownLeader(fsm.Meta) == "" && k.knowsCluster()
 	}
 }
 
 // startCatchUp catches up in the background. It then disconnects the clients that were admitted under
 // outdated users, and the subscribers that have missed events because of an outdated setting.
 func (k *kahunaNode) startCatchUp(h *commands.Handler) {
-	k.catchUp.graceEnd, k.catchUp.done = time.Now().Add(catchUpGrace), make(chan struct{})
+	k.catchUp.waitEnd, k.catchUp.done = time.Now().Add(catchUpWaitMax), make(chan struct{})
 	users, _ := k.node.Meta().Local(auth.KeyPrefix) // An error counts as a change.
 	events := k.settings.Get(eventsSetting)
 	k.background(func(ctx context.Context) {

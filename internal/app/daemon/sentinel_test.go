@@ -179,7 +179,7 @@ func TestReturningNodeNamesNoFormerMaster(t *testing.T) {
 		events.wantNext("EOF")
 		s.stop(0)
 		s.start(0)
-		time.Sleep(catchUpGrace)
+		time.Sleep(catchUpWaitMax)
 		if r := s.servers[0].sentinel.Await(s.t.Context()); r != nil {
 			s.t.Errorf("a node that has not caught up names %s", r.MasterAddr())
 		}

@@ -15,10 +15,10 @@ import (
 	"kahuna/internal/op"
 )
 
-// holdGrace is how long the history is held beyond the next scheduled backup. After a longer outage
+// historyHoldMargin is how long the history is held beyond the next scheduled backup. After a longer outage
 // of the target the hold expires, so that the store does not grow without bound, and the next
 // backup is a full one.
-const holdGrace = 24 * time.Hour
+const historyHoldMargin = 24 * time.Hour
 
 // saveToTarget makes one backup to the target and prunes old ones. It makes a full backup if full
 // is set or the target has no chain that can be continued.
@@ -53,7 +53,7 @@ func (s *Scheduler) saveToTarget(ctx context.Context, full bool) (done Info, err
 		return done, err
 	}
 	if next := s.plan.Incremental.next(j.ID().UnixMilli()); next != never {
-		if err := s.o.Node.GC().History().HoldForSchedule(ctx, j.ID(), next-j.ID().UnixMilli()+holdGrace.Milliseconds()); err != nil {
+		if err := s.o.Node.GC().History().HoldForSchedule(ctx, j.ID(), next-j.ID().UnixMilli()+historyHoldMargin.Milliseconds()); err != nil {
 			return done, err
 		}
 	}

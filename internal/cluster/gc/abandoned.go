@@ -22,24 +22,24 @@ type Transaction struct {
 	State op.TxnState
 }
 
-// A record is abandoned if its coordinator has not deleted it RecordGrace after the deadline. An
+// A record is abandoned if its coordinator has not deleted it RecordAbandonDelay after the deadline. An
 // aborted record that a reader wrote for an intent without a record has no deadline. It stays for
 // txnLifetimeMax, after which no prewrite of its transaction can arrive.
 //
-// An intent is abandoned intentGrace after its prewrite, regardless of the transaction's age. The
+// An intent is abandoned intentAbandonDelay after its prewrite, regardless of the transaction's age. The
 // record is written within router.RecordDelay of the intent or not at all. Both times grow by that for a commit.
 // If the record comes later all the same, it finds an aborted record and is refused.
 const (
-	RecordGrace    = 5 * time.Second
-	intentGrace    = router.RecordDelay + RecordGrace
-	txnLifetimeMax = 10 * time.Minute
+	RecordAbandonDelay = 5 * time.Second
+	intentAbandonDelay = router.RecordDelay + RecordAbandonDelay
+	txnLifetimeMax     = 10 * time.Minute
 
 	abandonedBatch   = 256     // The results per call, for records and for each space of intents.
 	abandonedScanMax = 1 << 14 // The records that one call reads.
 )
 
 // An aborted record outlasts the time after which its intent counts as abandoned.
-const _ = uint64(txnLifetimeMax - intentGrace - pace.CommitMax)
+const _ = uint64(txnLifetimeMax - intentAbandonDelay - pace.CommitMax)
 
 // abandonedCursor is where the next scan continues. The scans go round the store, so that
 // transactions that cannot be finished do not hide the others. Zero values mean the beginning.
@@ -80,12 +80,12 @@ func (c *Collector) abandonedIntents(r mvcc.Reader, space op.Space, now op.Times
 	if from.Space != 0 {
 		at = op.Position{Slot: from.Slot(), Name: from.Key}
 	}
-	grace := intentGrace + c.deps.Router.Pace().Commit()
+	delay := intentAbandonDelay + c.deps.Router.Pace().Commit()
 	err = mvcc.Intents(r, space, at, func(i op.Intent) (bool, error) {
 		if bytes.Equal(i.Name.Key, from.Key) && bytes.Compare(i.Name.Sub, from.Sub) < 0 {
 			return true, nil // The previous call covered it.
 		}
-		if now <= i.Prewritten.Add(grace.Milliseconds()) || !c.leadsKey(i.Name) {
+		if now <= i.Prewritten.Add(delay.Milliseconds()) || !c.leadsKey(i.Name) {
 			return true, nil
 		}
 		if len(found) == abandonedBatch {
@@ -118,7 +118,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 		if err != nil {
 			return false, err
 		}
-		until := state.Deadline.Add(RecordGrace.Milliseconds())
+		until := state.Deadline.Add(RecordAbandonDelay.Milliseconds())
 		if state.Deadline == 0 {
 			until = id.Add(txnLifetimeMax.Milliseconds())
 		}

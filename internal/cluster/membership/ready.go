@@ -12,12 +12,12 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// readyGrace is how long a node stays ready after it could last serve. It is longer than an
+// unreadyDelay is how long a node stays ready after it could last serve. It is longer than an
 // election. All nodes lose a leader at the same time, and a load balancer must not be left without
 // any ready node.
-const readyGrace = 5 * time.Second
+const unreadyDelay = 5 * time.Second
 
-// Ready returns nil if the node can serve, or could within readyGrace, and otherwise the reason. A
+// Ready returns nil if the node can serve, or could within unreadyDelay, and otherwise the reason. A
 // node can serve when it knows the range map, its replicas are open and not far behind, and it knows
 // a leader of the meta group and of at least one partition. Ready does not block.
 func (m *Manager) Ready() error {
@@ -35,7 +35,7 @@ func (m *Manager) Ready() error {
 		m.served.Store(int64(now) + 1)
 		return nil
 	}
-	if served := m.served.Load(); served > 0 && now-time.Duration(served) < readyGrace {
+	if served := m.served.Load(); served > 0 && now-time.Duration(served) < unreadyDelay {
 		return nil
 	}
 	return err
@@ -99,7 +99,7 @@ func (m *Manager) checkServing() error {
 	}
 	// For its first seconds, a node waits for the leaders of all local replicas, so that it gets no
 	// clients while elections are still running.
-	starting := m.cfg.Clock.Mono()-m.started < readyGrace
+	starting := m.cfg.Clock.Mono()-m.started < unreadyDelay
 	for _, r := range m.cfg.Replicas.All() {
 		if err := m.checkReplica(r, starting || r.ID() == fsm.Meta); err != nil {
 			return err

@@ -215,16 +215,16 @@ func (pr *proposer) buildEntry(d *draft) entry {
 	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
 }
 
-// renewalGrace is how long clients have to renew their leases after an outage of the oracle, in addition to the
+// outageExpiryDelay is how long clients have to renew their leases after an outage of the oracle, in addition to the
 // time for a write.
-const renewalGrace = time.Second
+const outageExpiryDelay = time.Second
 
-// deferExpiries withdraws the expiries among batches for renewalGrace after the oracle has returned.
+// deferExpiries withdraws the expiries among batches for outageExpiryDelay after the oracle has returned.
 // The outage has failed all renewals, and the expiries would be ahead of their retries in the queue.
 // The leader proposes a withdrawn expiry again a little later.
 func (pr *proposer) deferExpiries(batches []*proposal.Pending) {
 	if pr.oracleFailed {
-		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+renewalGrace+pr.cfg.Pace.Write()
+		pr.oracleFailed, pr.expiriesFrom = false, pr.cfg.Clock.Mono()+outageExpiryDelay+pr.cfg.Pace.Write()
 	}
 	if pr.expiriesFrom == 0 || pr.cfg.Clock.Mono() >= pr.expiriesFrom {
 		pr.expiriesFrom = 0

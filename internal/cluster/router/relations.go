@@ -12,7 +12,7 @@ import (
 // negative.
 const (
 	// A lock waiter is back at a new leader before that passes it.
-	_ = uint64(locktable.FailoverGrace - BackoffMax - 1)
+	_ = uint64(locktable.FailoverGrantDelay - BackoffMax - 1)
 	// A rejected write is retried while its key is open.
 	_ = uint64(keyqueue.OpenMax - BackoffMax - 1)
 

@@ -17,9 +17,9 @@ import (
 const (
 	// pollTimeout limits a poll of the other nodes.
 	pollTimeout = time.Second
-	// pollGrace is how long a poll of the wall clocks continues after a majority has responded without
+	// minorityWaitMax is how long a poll of the wall clocks continues after a majority has responded without
 	// agreeing. It is short because requests for timestamps may be waiting.
-	pollGrace = 100 * time.Millisecond
+	minorityWaitMax = 100 * time.Millisecond
 	// agreementMax is the difference up to which two clocks agree.
 	agreementMax = 50 * time.Millisecond
 	// The leader polls the wall clocks every pollInterval while its own agrees with cluster time, and
@@ -96,14 +96,14 @@ func (s *Service) pollWallClocks(ctx context.Context, members []string, trust ti
 	for _, node := range others {
 		s.calls.Go(func() { responses <- s.readWallClock(ctx, node) })
 	}
-	var grace <-chan time.Time
+	var minorityWait <-chan time.Time
 	for range others {
 		select {
 		case r := <-responses:
 			if r != nil {
 				poll.add(*r)
 			}
-		case <-grace:
+		case <-minorityWait:
 			return poll
 		}
 		if !poll.hasMajority() {
@@ -112,8 +112,8 @@ func (s *Service) pollWallClocks(ctx context.Context, members []string, trust ti
 		if r := poll.agreed(); r.high-r.low <= agreementMax {
 			break
 		}
-		if grace == nil {
-			grace = time.After(pollGrace)
+		if minorityWait == nil {
+			minorityWait = time.After(minorityWaitMax)
 		}
 	}
 	return poll

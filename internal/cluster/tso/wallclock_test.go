@@ -61,7 +61,7 @@ func TestPollEnds(t *testing.T) {
 		"all agree":          {0, 0, 0, 20 * ms, 3},
 		"just agree":         {44 * ms, 0, 0, 20 * ms, 3},
 		"one is wrong":       {time.Hour, 0, 0, 60 * ms, 4},
-		"no majority agrees": {time.Hour, 0, time.Hour, 20*ms + pollGrace, 4},
+		"no majority agrees": {time.Hour, 0, time.Hour, 20*ms + minorityWaitMax, 4},
 	} {
 		onFixture(t, "abcde", func(f *fixture) {
 			for id, v := range map[string][2]time.Duration{"b": {10 * ms, tc.b}, "c": {20 * ms, tc.c}, "d": {60 * ms, tc.d}, "e": {time.Hour}} {

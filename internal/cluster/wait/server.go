@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// sessionTTL is one poll and a grace period. It is short because a session holds queue
+	// sessionTTL is one poll and a margin. It is short because a session holds queue
 	// positions and undelivered results.
 	sessionTTL = waitSlice + 2*time.Second
-	// pollGrace is how long a turn for a lock waits for a poll, in addition to two round trips. A node that does not
+	// unpolledTurnTimeout is how long a turn for a lock waits for a poll, in addition to two round trips. A node that does not
 	// poll has probably failed, so its waiters do not get the time for a write.
-	pollGrace = time.Second
+	unpolledTurnTimeout = time.Second
 	// resultsBatch is the maximum number of results in one response.
 	resultsBatch = 4096
 )
@@ -102,7 +102,7 @@ func (s *server) handlePoll(ctx context.Context, req pollRequest) (results pollR
 // skipIfNodeFails ends the turn of a woken waiter once its node is unreachable. The poll that carries a wake-up can
 // outlive its node, and the next waiter would then wait out the time for a slow write.
 func (s *server) skipIfNodeFails(node string, c turnCondition, at *partition.Replica) {
-	time.AfterFunc(pollGrace/2, func() {
+	time.AfterFunc(unpolledTurnTimeout/2, func() {
 		switch {
 		case s.ctx.Err() != nil || !at.Locks().AwaitsWrite(c.acquire.Name, c.acquire.Owner):
 		case s.deps.Unreachable(node):
@@ -145,7 +145,7 @@ type waiter struct {
 	err     error
 	// cancelled is set if the other node has ended the wait early. session.mu guards it until the waiter finishes.
 	cancelled bool
-	// unpolled gives up a turn after pollGrace. It is nil for any other result. session.mu guards it.
+	// unpolled gives up a turn after unpolledTurnTimeout. It is nil for any other result. session.mu guards it.
 	unpolled *time.Timer
 }
 
@@ -179,8 +179,8 @@ func (s *session) finish(w *waiter, res op.Result, err error) {
 		s.finished = append(s.finished, w)
 	}
 	if _, lock := w.condition.(turnCondition); lock && open && locktable.OutcomeOf(&res) == locktable.Woken {
-		grace := pollGrace + 2*s.service.router.Pace().RoundTrip()
-		w.unpolled = time.AfterFunc(grace, func() { w.condition.leave(s.service, w.replica) })
+		timeout := unpolledTurnTimeout + 2*s.service.router.Pace().RoundTrip()
+		w.unpolled = time.AfterFunc(timeout, func() { w.condition.leave(s.service, w.replica) })
 	}
 	s.mu.Unlock()
 	w.cancel(nil)
@@ -221,7 +221,7 @@ func (s *session) close() {
 	s.mu.Lock()
 	waiters, finished := s.waiters, s.finished
 	s.waiters, s.finished = nil, nil
-	stopPollGrace(finished)
+	stopUnpolledTimers(finished)
 	s.mu.Unlock()
 	for _, w := range waiters {
 		w.cancel(nil)
@@ -251,12 +251,12 @@ func (s *session) takeFinished() []*waiter {
 	if len(taken) > resultsBatch {
 		taken, s.finished = taken[:resultsBatch], taken[resultsBatch:]
 	}
-	stopPollGrace(taken)
+	stopUnpolledTimers(taken)
 	return taken
 }
 
-// stopPollGrace requires session.mu.
-func stopPollGrace(finished []*waiter) {
+// stopUnpolledTimers requires session.mu.
+func stopUnpolledTimers(finished []*waiter) {
 	for _, w := range finished {
 		if w.unpolled != nil {
 			w.unpolled.Stop()

@@ -188,12 +188,12 @@ func (s *Table) Annotate(ops []op.Op, results []op.Result) {
 //
 //   - For a write, that of its LockAcquire if the lock was granted or the status is final.
 //   - For a watch, Woken or WokenEarly.
-//   - A retryable status. The waiter keeps its position for detachGrace.
+//   - A retryable status. The waiter keeps its position for detachedTimeout.
 //   - Superseded.
 //   - TimedOut, if ctx has ended with the cause context.DeadlineExceeded. The waiter keeps its
-//     position for detachGrace, so a long wait can be made of several calls.
+//     position for detachedTimeout, so a long wait can be made of several calls.
 //
-// If ctx ends with another cause, the waiter is skipped, but can reclaim its position within absenceGrace.
+// If ctx ends with another cause, the waiter is skipped, but can reclaim its position within absentTimeout.
 // The end of ctx does not stop a write that is already proposed.
 //
 // The errors are those of Submit, ErrTooManyWaiters, that of ctx, and ErrUncertain. Only after

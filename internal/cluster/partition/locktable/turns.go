@@ -95,7 +95,7 @@ func (w *waitTable) serve(p *waiter) {
 	}
 	if p.woken && p.state == served {
 		commits := 1 + time.Duration(min(p.queue.serving.holders, transactionsMax)) // The last holder may revoke its lease first.
-		w.unlessChanged(p, func() time.Duration { return turnGrace + commits*w.pace.Commit() }, w.skip)
+		w.unlessChanged(p, func() time.Duration { return turnTimeout + commits*w.pace.Commit() }, w.skip)
 	}
 }
 

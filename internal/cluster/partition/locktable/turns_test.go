@@ -35,7 +35,7 @@ func TestWokenWaiterThatDoesNotWriteIsSkipped(t *testing.T) {
 		r.watch("w", false)
 		v := r.wait("v")
 		r.unlock("o")
-		r.pass(turnGrace - 1)
+		r.pass(turnTimeout - 1)
 		r.drain()
 		r.want(v, "")
 		if leaves {
@@ -48,14 +48,14 @@ func TestWokenWaiterThatDoesNotWriteIsSkipped(t *testing.T) {
 	}
 }
 
-// If every write takes longer than turnGrace, some owner must still get the lock.
+// If every write takes longer than turnTimeout, some owner must still get the lock.
 func TestSlowWriteKeepsItsTurnWhileTheLockIsFree(t *testing.T) {
 	r := newHarness(t)
 	r.lock(exclusive("o"))
 	r.watch("w", false)
 	v := r.watch("v", false)
 	r.unlock("o")
-	r.pass(turnGrace)
+	r.pass(turnTimeout)
 	r.want(v, "turn")
 	if res := r.lock(exclusive("w")); !res.Done {
 		t.Errorf("the first owner got %+v", res)
@@ -170,7 +170,7 @@ func TestOwnerThatHasLeftLosesItsTurn(t *testing.T) {
 func TestWaiterHasTheTimeOfASlowCluster(t *testing.T) {
 	slow := new(pace.Meter)
 	slow.Set(pace.Reading{Sync: 900 * time.Millisecond})
-	for early, grace := range map[bool]time.Duration{false: turnGrace + 2*slow.Commit(), true: detachGrace + slow.Write()} {
+	for early, grace := range map[bool]time.Duration{false: turnTimeout + 2*slow.Commit(), true: detachedTimeout + slow.Write()} {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
 		r.wait("first")
@@ -196,7 +196,7 @@ func TestNewLeaderWaitsForDistantWaiters(t *testing.T) {
 	r.w.pace.Set(pace.Reading{QuorumRoundTrip: roundTrip})
 	r.w.lead()
 	near := r.add(Call{Acquire: exclusive("near"), Waited: time.Minute})
-	r.pass(FailoverGrace + failoverRoundTrips*roundTrip - 1)
+	r.pass(FailoverGrantDelay + failoverRoundTrips*roundTrip - 1)
 	r.drain()
 	r.want(near, "")
 	r.pass(1)

@@ -41,9 +41,9 @@ type waiter struct {
 //	attended  its calls have timed out or were answered out of turn  detached
 //	attended  its callers have gone                                  absent
 //	served    its write has not got the lock                         detached
-//	served    turnGrace has passed since its watch was woken         absent
-//	detached  detachGrace has passed, or Table.Leave                 absent
-//	absent    absenceGrace has passed                                removed
+//	served    turnTimeout has passed since its watch was woken       absent
+//	detached  detachedTimeout has passed, or Table.Leave             absent
+//	absent    absentTimeout has passed                               removed
 type waiterState uint8
 
 const (

@@ -27,7 +27,7 @@ import (
 //
 //  1. No waiter is served before an earlier one, unless the earlier one is absent.
 //  2. A non-empty queue always has a reason to make progress: a waiter is served; or the first waiter
-//     conflicts with the holders; or it is detached; or FailoverGrace is running.
+//     conflicts with the holders; or it is detached; or FailoverGrantDelay is running.
 //  3. A call that ends without the result of the log, or ErrUncertain, was not proposed.
 type waitTable struct {
 	waits   *histogram.Durations
@@ -47,7 +47,7 @@ type waitTable struct {
 	queues  map[string]*waitQueue
 	lastSeq uint64
 	unready []*span // ranges whose leases are still being loaded
-	// began is the start of the leadership or of a gained range while FailoverGrace is running, and
+	// began is the start of the leadership or of a gained range while FailoverGrantDelay is running, and
 	// longAgo otherwise.
 	began time.Duration
 }
@@ -56,27 +56,27 @@ type waitTable struct {
 type span struct{ from, to op.Position }
 
 const (
-	// detachGrace is how long a waiter without a call blocks those behind it. A node that waits on
+	// detachedTimeout is how long a waiter without a call blocks those behind it. A node that waits on
 	// behalf of its client calls again or calls Leave within this time, plus that of a write.
-	detachGrace = time.Second
-	// turnGrace is how long a woken waiter keeps its turn, in addition to the time for its commit. Its write may spend the
+	detachedTimeout = time.Second
+	// turnTimeout is how long a woken waiter keeps its turn, in addition to the time for its commit. Its write may spend the
 	// default request timeout behind a backlog. If the next waiter were woken meanwhile, their intents would block each other.
-	turnGrace = 5 * time.Second
-	// FailoverGrace is how long a new leader, or one that has gained a range, withholds free locks
+	turnTimeout = 5 * time.Second
+	// FailoverGrantDelay is how long a new leader, or one that has gained a range, withholds free locks
 	// from waiters of the previous leader. The longest waiter may be the last to return: nodes
 	// retry at intervals of up to 50 ms and may try the wrong node first.
-	FailoverGrace = 150 * time.Millisecond
-	// failoverRoundTrips are added to FailoverGrace: a node learns of the change, finds the leader, and subscribes there.
+	FailoverGrantDelay = 150 * time.Millisecond
+	// failoverRoundTrips are added to FailoverGrantDelay: a node learns of the change, finds the leader, and subscribes there.
 	failoverRoundTrips = 4
 	longAgo            = math.MinInt64
-	// absenceGrace is how long an absent owner can reclaim its position. Client libraries resend a
+	// absentTimeout is how long an absent owner can reclaim its position. Client libraries resend a
 	// command on a new connection after a read timeout.
-	absenceGrace = 5 * time.Second
+	absentTimeout = 5 * time.Second
 )
 
-// FailoverTime returns FailoverGrace plus the round trips of a returning waiter.
+// FailoverTime returns FailoverGrantDelay plus the round trips of a returning waiter.
 func FailoverTime(m *pace.Meter) time.Duration {
-	return FailoverGrace + failoverRoundTrips*m.RoundTrip()
+	return FailoverGrantDelay + failoverRoundTrips*m.RoundTrip()
 }
 
 // WaiterQuota limits the number of lock waiters across all partitions of a node.
@@ -175,22 +175,22 @@ func (w *waitTable) remove(p *waiter, res op.Result, err error) {
 	}
 }
 
-// detach keeps the position of a waiter without calls for detachGrace.
+// detach keeps the position of a waiter without calls for detachedTimeout.
 func (w *waitTable) detach(p *waiter) {
 	p.setState(detached)
-	w.unlessChanged(p, func() time.Duration { return detachGrace + w.pace.Write() }, w.skip)
+	w.unlessChanged(p, func() time.Duration { return detachedTimeout + w.pace.Write() }, w.skip)
 }
 
 // skip makes a waiter without calls absent.
 func (w *waitTable) skip(p *waiter) {
 	p.setState(absent)
-	w.unlessChanged(p, func() time.Duration { return absenceGrace }, func(p *waiter) { w.remove(p, op.Result{}, nil) })
+	w.unlessChanged(p, func() time.Duration { return absentTimeout }, func(p *waiter) { w.remove(p, op.Result{}, nil) })
 	w.advance(p.queue)
 }
 
-// unlessChanged calls f after a grace period, unless the waiter's state has been set again by then. It asks for the
-// period again at its end, because the cluster may have become slower.
-func (w *waitTable) unlessChanged(p *waiter, grace func() time.Duration, f func(*waiter)) {
+// unlessChanged calls f after a timeout, unless the waiter's state has been set again by then. It asks for the
+// timeout again at its end, because the cluster may have become slower.
+func (w *waitTable) unlessChanged(p *waiter, timeout func() time.Duration, f func(*waiter)) {
 	changes, began := p.changes, w.mono()
 	var check func()
 	check = func() {
@@ -199,13 +199,13 @@ func (w *waitTable) unlessChanged(p *waiter, grace func() time.Duration, f func(
 		if p.changes != changes {
 			return
 		}
-		if left := began + grace() - w.mono(); left > 0 {
+		if left := began + timeout() - w.mono(); left > 0 {
 			w.after(left, check)
 			return
 		}
 		f(p)
 	}
-	w.after(grace(), check)
+	w.after(timeout(), check)
 }
 
 // dequeue ends a call that waits for its turn, and passes its waiter to ifLast if that has no other call.
@@ -233,7 +233,7 @@ func (w *waitTable) cancel(c *call) {
 func (w *waitTable) timeOut(c *call, err error) (ended bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if c.waiter != nil { // FailoverGrace must not make the call miss a free lock.
+	if c.waiter != nil { // FailoverGrantDelay must not make the call miss a free lock.
 		w.open(c.waiter.queue)
 	}
 	w.dequeue(c, err, w.detach)
@@ -284,7 +284,7 @@ func (w *waitTable) lead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.leading = true
-	w.beginFailoverGrace()
+	w.beginFailoverGrantDelay()
 }
 
 // follow fails all calls with an error. Those that are proposed get their results instead.
@@ -322,16 +322,16 @@ func (w *waitTable) block(s *span) {
 }
 
 // unblock accepts calls in a range again. Its waiters return from its previous partition, so
-// FailoverGrace applies as after a leader change.
+// FailoverGrantDelay applies as after a leader change.
 func (w *waitTable) unblock(s *span) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unready = slices.DeleteFunc(w.unready, func(other *span) bool { return other == s })
-	w.beginFailoverGrace()
+	w.beginFailoverGrantDelay()
 }
 
-// beginFailoverGrace gives waiters time to return from the previous leader.
-func (w *waitTable) beginFailoverGrace() {
+// beginFailoverGrantDelay gives waiters time to return from the previous leader.
+func (w *waitTable) beginFailoverGrantDelay() {
 	began := w.mono()
 	w.began = began
 	w.after(FailoverTime(w.pace), func() {
@@ -347,7 +347,7 @@ func (w *waitTable) beginFailoverGrace() {
 	})
 }
 
-// open lifts FailoverGrace from a queue.
+// open lifts FailoverGrantDelay from a queue.
 func (w *waitTable) open(l *waitQueue) {
 	l.grantFrom = longAgo
 	w.advance(l)

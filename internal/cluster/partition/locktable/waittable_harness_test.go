@@ -312,7 +312,7 @@ func (r *harness) wantEmpty() {
 	if len(w.queues) != 0 || w.count.Load() != 0 || w.quota.taken.Load() != 0 {
 		r.t.Errorf("left behind: %d queues, %d waiters, %d in the quota", len(w.queues), w.count.Load(), w.quota.taken.Load())
 	}
-	r.pass(absenceGrace)
+	r.pass(absentTimeout)
 	if len(r.timers) != 0 {
 		r.t.Errorf("left behind: %d timers", len(r.timers))
 	}

@@ -293,9 +293,9 @@ func (g *game) finish() {
 			g.letGo(string(h.Owner))
 		}
 	}
-	g.pass(detachGrace)
+	g.pass(detachedTimeout)
 	g.rest()
-	g.pass(absenceGrace)
+	g.pass(absentTimeout)
 	g.wantEmpty()
 }
 
@@ -305,6 +305,6 @@ func (g *game) rest() {
 		g.drain()
 		g.collect()
 		g.drain()
-		g.pass(detachGrace)
+		g.pass(detachedTimeout)
 	}
 }

@@ -185,7 +185,7 @@ func TestPositionIsKept(t *testing.T) {
 	w, v := r.wait("w"), r.wait("v")
 	r.end(w, false)
 	r.want(w, "no")
-	r.pass(detachGrace - 1)
+	r.pass(detachedTimeout - 1)
 	entries := r.view.Now()
 	w = r.wait("w")
 	if r.view.Now() != entries {
@@ -217,7 +217,7 @@ func TestNoGrantAfterRefusal(t *testing.T) {
 
 // A disconnected waiter is skipped at once, and regains its position if it returns in time.
 func TestDisconnectedWaiterIsSkipped(t *testing.T) {
-	for _, back := range []time.Duration{absenceGrace - 1, absenceGrace} {
+	for _, back := range []time.Duration{absentTimeout - 1, absentTimeout} {
 		r := newHarness(t)
 		r.lock(exclusive("o"))
 		w, v := r.wait("w"), r.wait("v")
@@ -228,7 +228,7 @@ func TestDisconnectedWaiterIsSkipped(t *testing.T) {
 		r.pass(back)
 		again := r.wait("w")
 		r.unlock("o")
-		if back < absenceGrace {
+		if back < absentTimeout {
 			r.want(again, "token")
 			r.want(v, "")
 		} else {
@@ -293,7 +293,7 @@ func TestAbsentOwnerDoesNotBlock(t *testing.T) {
 	if res := r.lock(exclusive("p")); !res.Done {
 		t.Errorf("%+v", res)
 	}
-	r.pass(absenceGrace)
+	r.pass(absentTimeout)
 	r.wantEmpty()
 }
 
@@ -377,7 +377,7 @@ func TestDetachedWaiterTimesOut(t *testing.T) {
 	r.drain()
 	r.want(w, "retry")
 	r.want(v, "")
-	r.pass(detachGrace)
+	r.pass(detachedTimeout)
 	r.drain()
 	r.want(v, "token")
 }
@@ -505,10 +505,10 @@ func TestQueueOrderAfterMerge(t *testing.T) {
 		return c
 	}
 	b := back("b", time.Minute)
-	r.pass(FailoverGrace / 2)
+	r.pass(FailoverGrantDelay / 2)
 	a := back("a", 2*time.Minute)
 	r.want(b, "")
-	r.pass(FailoverGrace)
+	r.pass(FailoverGrantDelay)
 	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
@@ -529,15 +529,15 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 		}
 	}
 	r, back := change(t)
-	r.pass(FailoverGrace / 3)
+	r.pass(FailoverGrantDelay / 3)
 	b := back("b", time.Minute)
 	r.want(b, "")
 	if res := r.lock(exclusive("p")); res.Done {
 		t.Error("a request without waiting overtakes the queue")
 	}
-	r.pass(FailoverGrace / 3)
+	r.pass(FailoverGrantDelay / 3)
 	a := back("a", 2*time.Minute)
-	r.pass(FailoverGrace)
+	r.pass(FailoverGrantDelay)
 	r.drain()
 	r.want(a, "token")
 	r.want(b, "")
@@ -557,7 +557,7 @@ func TestQueueOrderAfterLeaderChange(t *testing.T) {
 	r.want(b, "token")
 
 	r, back = change(t)
-	r.pass(FailoverGrace)
+	r.pass(FailoverGrantDelay)
 	r.want(back("late", time.Minute), "token")
 }
 
