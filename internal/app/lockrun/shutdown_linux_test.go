@@ -125,6 +125,7 @@ func TestScriptDiesOfKillZero(t *testing.T) {
 	eachMode(t, "daemon", func(t *testing.T, terminal bool) {
 		s := newScript(t, terminal, `trap : TERM; mkfifo fifo; hold sh -c 'setsid step once & read line <fifo; kill 0'; echo $?`).start()
 		s.guardian()
+		time.Sleep(100 * time.Millisecond) // A newer daemon may be a reaction to the signal, and would get 10 s.
 		s.feed("")
 		s.ends("terminated released 143")
 	})

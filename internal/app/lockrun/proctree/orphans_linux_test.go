@@ -140,7 +140,7 @@ func TestDaemonGetsSIGINTAfterSIGTERM(t *testing.T) {
 		if len(p.interrupted) > 0 {
 			t.Error("the daemon got SIGINT less than 10 s after SIGTERM")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		p.TerminateOrphans(cleanupDelay)
 	})
 	awaitEnd(t, daemon.pid)
