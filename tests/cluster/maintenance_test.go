@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the commit of the release from which a rolling upgrade must work.
-const previousCommit = "167c9401"
+const previousCommit = "13ba4031"
 
 func maintenance() []impairment {
 	return []impairment{
