@@ -27,7 +27,7 @@ type blockedCommand struct {
 	args        [][]byte
 	began       time.Time
 	grants      bool      // see command.Wait
-	resumable   bool      // see command.Wait
+	slice       bool      // see command.Wait
 	muted       bool      // CLIENT REPLY suppresses the reply
 	bindsLeases bool      // leases are bound to the connection
 	rest        []Request // the remaining commands of the pipeline
@@ -41,6 +41,8 @@ type sessionBlock struct {
 	suspended *blockedCommand                // the blocked command that Resume continues
 	blocked   atomic.Pointer[blockedCommand] // the blocked command, for other goroutines; nil if none
 	muted     bool                           // the reply that is being written will be discarded
+	// lastSlice closes the connection when a slice of a lock wait ends without a grant. See Crowd.
+	lastSlice atomic.Bool
 }
 
 // perform executes a request that may wait.
@@ -58,7 +60,7 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 		sb.s.sendIfDue(x)
 		return
 	}
-	sb.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, resumable: wait.Resumable, write: func(x *execution, out op.Outcome) {
+	sb.suspend(x, wait.Timeout, wait.Begin, &blockedCommand{grants: wait.Grants, slice: wait.Slice, write: func(x *execution, out op.Outcome) {
 		offset := x.w.Len()
 		err := wait.Finish(x.ctx, sb.s.NewCall(x.w), out)
 		sb.s.AdvanceReplicaSession()
@@ -72,7 +74,7 @@ func (sb *sessionBlock) perform(x *execution, r command.Request, received time.T
 }
 
 // suspend suspends the session for at most d. begin is as in command.Wait. The caller sets b.write,
-// which writes the reply, b.grants and b.resumable.
+// which writes the reply, b.grants and b.slice.
 func (sb *sessionBlock) suspend(x *execution, d time.Duration, begin func(ctx context.Context, done func(op.Outcome)), b *blockedCommand) {
 	sb.s.flush(x)
 	b.ctx, b.args, b.began, b.muted = newWaitContext(d), x.args, x.began, sb.s.replyMode != nil
@@ -116,7 +118,9 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	b.write(x, b.out)
 	sb.muted = false
 	interrupted := why != nil && why != errUnblockTimeout && why != errUnblockError
-	if interrupted && command.IsError(x.w, offset) {
+	failed := interrupted && command.IsError(x.w, offset)
+	moves := refused && b.slice && sb.lastSlice.Load()
+	if failed || moves {
 		x.w.Truncate(offset)
 		sb.s.closing = true
 	}

@@ -9,19 +9,19 @@ import (
 )
 
 func TestCrowdIsDisconnectedGradually(t *testing.T) {
-	const excess = 10
-	for limit, interval := range map[time.Duration]time.Duration{time.Second: 3 * time.Millisecond, 10 * time.Millisecond: time.Millisecond} {
+	const crowd = handshakesAtOnce + 10
+	for limit, interval := range map[time.Duration]time.Duration{2 * time.Second: 3 * time.Millisecond, crowd * time.Millisecond: time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newFixture(command.Limits{})
 			idle := r.blocking(0)
 			idle.s.Conn.TLS = true
 			idle.serve("LOCK a holder 60000")
-			queued := r.blocking(-1) // Other waiters would pass it while it reconnects.
-			queued.s.Conn.TLS = true
-			queued.serve("LOCK a queued 60000 WAIT 30000 KEEP")
-			defer queued.disconnect()
+			whole := r.blocking(-1)
+			whole.s.Conn.TLS = true
+			whole.serve("LOCK a unsliced 60000 WAIT 30000")
+			defer whole.disconnect()
 			var waiters []*blocking // The first has no TLS.
-			for i := range 1 + excess + handshakesAtOnce {
+			for i := range 1 + crowd {
 				if i <= 1+handshakesAtOnce && len(r.Crowd()) > 0 {
 					t.Fatalf("%d waiters are a crowd", i)
 				}
@@ -35,11 +35,11 @@ func TestCrowdIsDisconnectedGradually(t *testing.T) {
 			}
 			r.Crowd().Disconnect(t.Context(), limit, func() bool { return false })
 			go r.Crowd().Disconnect(t.Context(), limit, func() bool { return true })
-			for step := 1; step <= 2*excess; step++ {
+			for step := 1; step <= crowd; step++ {
 				synctest.Wait()
 				for i, b := range waiters {
 					ended := !b.s.block.active()
-					if want := i > 0 && i <= min(step, excess); ended != want {
+					if want := i > 0 && i <= step; ended != want {
 						t.Fatalf("limit %v, step %d: waiter %d has ended: %v", limit, step, i, ended)
 					}
 					if ended && (!b.s.closing || b.sent != "") {

@@ -54,8 +54,8 @@ type Wait struct {
 	Grants bool
 	// EndsOnInput makes the next command of the connection end the wait like its deadline.
 	EndsOnInput bool
-	// Resumable marks a wait that the client can continue on another connection, and that has no place in a queue.
-	Resumable bool
+	// Slice marks one part of a longer wait, which the client can continue on another connection.
+	Slice bool
 	// Begin must arrange for done to be called exactly once, from any goroutine. ctx ends with
 	// DeadlineExceeded after the timeout. It ends with Canceled when the client disconnects, the
 	// server stops, or CLIENT UNBLOCK names the session.

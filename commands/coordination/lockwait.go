@@ -19,7 +19,7 @@ import (
 func awaitLock(ctx context.Context, c *command.Call, l wait.Lock, pre command.Preconditions, timeout time.Duration) (*command.Wait, error) {
 	o, backend := l.Acquire, c.Backend
 	l.Client = cpugate.ClientOf(ctx)
-	w := &command.Wait{Timeout: timeout, Grants: true}
+	w := &command.Wait{Timeout: timeout, Grants: true, Slice: l.Keep}
 	w.Begin = func(ctx context.Context, done func(op.Outcome)) { backend.Wait(ctx, l, done) }
 	var leased *leasedWait
 	if o.Lease != 0 {

@@ -143,7 +143,7 @@ func parseWatchCancel(p *command.Parser) command.Request {
 func parseWatchRead(p *command.Parser) command.Request {
 	timeout := time.Duration(p.Positive(readMilliMax)) * time.Millisecond
 	return withWatchSet(func(_ context.Context, _ *command.Call, set *command.WatchSet) (*command.Wait, error) {
-		return &command.Wait{Timeout: timeout, EndsOnInput: true, Resumable: true, Begin: set.Await, Finish: finishWatchRead}, nil
+		return &command.Wait{Timeout: timeout, EndsOnInput: true, Slice: true, Begin: set.Await, Finish: finishWatchRead}, nil
 	})
 }
 

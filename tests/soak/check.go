@@ -23,7 +23,9 @@ func trends() (all []trend) {
 	for i := range nodes {
 		all = append(all,
 			trend{fmt.Sprintf("node %d mean memory (MiB)", i), meanMiB(func(s *sample) int64 { return s.memory[i] }), 1.1, 8},
-			trend{fmt.Sprintf("node %d mean disk use (MiB)", i), meanMiB(func(s *sample) int64 { return s.disk[i] }), 1.1, 32})
+			trend{fmt.Sprintf("node %d mean disk use (MiB)", i), meanMiB(func(s *sample) int64 { return s.disk[i] }), 1.1, 32},
+			trend{fmt.Sprintf("node %d mean history files (MiB)", i), meanMiB(func(s *sample) int64 { return s.history[i] }), 1.1, 1},
+			trend{fmt.Sprintf("node %d mean mappings", i), mean(func(s *sample) float64 { return float64(s.mappings[i]) }), 1.1, 5})
 	}
 	for c, name := range classNames[:classCheck] {
 		all = append(all, trend{name + " median latency (ms)", latencyMilli(class(c), 0.5), 1.5, 2})
@@ -35,11 +37,16 @@ func trends() (all []trend) {
 }
 
 func meanMiB(bytes func(*sample) int64) func([]sample) float64 {
-	return func(samples []sample) (mean float64) {
+	return mean(func(s *sample) float64 { return float64(bytes(s)) / (1 << 20) })
+}
+
+func mean(figure func(*sample) float64) func([]sample) float64 {
+	return func(samples []sample) float64 {
+		var sum float64
 		for i := range samples {
-			mean += float64(bytes(&samples[i])) / (1 << 20) / float64(len(samples))
+			sum += figure(&samples[i])
 		}
-		return mean
+		return sum / float64(len(samples))
 	}
 }
 

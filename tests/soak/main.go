@@ -116,6 +116,9 @@ func watch(ctx context.Context, c *framework.Cluster, l *load, duration time.Dur
 			return nil, err
 		}
 		if s.at = time.Since(start); s.at >= time.Duration(len(samples)+1)*interval {
+			if err := s.measureFiles(c); err != nil {
+				return nil, err
+			}
 			s.commands = l.take()
 			fmt.Println(&s)
 			samples, s = append(samples, s), sample{}

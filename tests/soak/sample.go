@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -43,6 +45,8 @@ type sample struct {
 	at time.Duration // the end of the interval
 	// memory is the peak anonymous memory of each node, and disk its used disk space, in bytes.
 	memory, disk [nodes]int64
+	// mappings is the number of each node's memory mappings, and history the size of its history files in bytes.
+	mappings, history [nodes]int64
 	commands
 }
 
@@ -67,6 +71,28 @@ func (s *sample) measureNodes(c *framework.Cluster) error {
 	return nil
 }
 
+// measureFiles sets the mappings and the size of the history files.
+func (s *sample) measureFiles(c *framework.Cluster) error {
+	for i := range nodes {
+		maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", c.PID(i)))
+		if err != nil {
+			return fmt.Errorf("cannot read the mappings of node %d: %w", i, err)
+		}
+		s.mappings[i] = int64(bytes.Count(maps, []byte("\n")))
+		files, err := os.ReadDir(filepath.Join(c.DataDir(i), "store"))
+		if err != nil {
+			return fmt.Errorf("cannot list the store of node %d: %w", i, err)
+		}
+		for _, file := range files {
+			// Info fails if the node has deleted the file meanwhile.
+			if info, err := file.Info(); err == nil && filepath.Ext(file.Name()) == ".hist" {
+				s.history[i] += info.Size()
+			}
+		}
+	}
+	return nil
+}
+
 func (s *sample) String() string {
 	mib := func(bytes [nodes]int64) [nodes]int64 {
 		for i := range bytes {
@@ -74,7 +100,8 @@ func (s *sample) String() string {
 		}
 		return bytes
 	}
-	line := fmt.Sprintf("%6.0f s  memory %v MiB  disk %v MiB  failed %d", s.at.Seconds(), mib(s.memory), mib(s.disk), s.failed)
+	line := fmt.Sprintf("%6.0f s  memory %v MiB  disk %v MiB  history %v MiB  mappings %v  failed %d",
+		s.at.Seconds(), mib(s.memory), mib(s.disk), mib(s.history), s.mappings, s.failed)
 	for c, all := range s.latencies[:classCheck] {
 		line += fmt.Sprintf("  %s %d at %.1f ms", classNames[c], len(all), quantile(all, 0.5).Seconds()*1000)
 	}

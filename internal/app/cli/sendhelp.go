@@ -62,6 +62,9 @@ func helpRows(words []string) ([]*commandtable.Row, error) {
 	if len(words) == 0 {
 		return table.Rows, nil
 	}
+	if strings.HasPrefix(words[0], "@") { // This is how redis-cli names a group.
+		return nil, fmt.Errorf("there is no help for the group %q; kahuna cli help lists the commands of all groups", words[0])
+	}
 	row := table.Find([]byte(words[0]))
 	if row == nil {
 		return nil, fmt.Errorf("unknown command %q%s; kahuna cli help lists the commands",

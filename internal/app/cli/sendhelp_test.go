@@ -28,6 +28,7 @@ func TestCommandHelp(t *testing.T) {
 		{"cli help partition List", 0, "PARTITION LIST", "PARTITION SPLIT"},
 		{"cli help begin", 0, "[TIMEOUT milliseconds]", "one command"},
 		{"cli help get --json", 0, `[{"name":"GET","arguments":"key","summary":"`, "\n "},
+		{"cli help @string", exit.Usage, `the group "@string"`, "***"},
 		{"cli help lockbrake", exit.Usage, `unknown command "lockbrake" (did you mean LOCKBREAK?)`, "missing"},
 		{"cli help partition lst", exit.Usage, `PARTITION has no subcommand "lst" (did you mean LIST?)`, "missing"},
 		{"cli help redis://u:secret@h", exit.Usage, "unknown command", "secret"},
