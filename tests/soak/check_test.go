@@ -13,6 +13,8 @@ func hour(spoil func(minute int64, s *sample)) (samples []sample) {
 		s := sample{at: time.Duration(minute) * time.Minute}
 		for i := range nodes {
 			s.memory[i], s.disk[i] = (80+min(minute, 15)*4)<<20, (300+min(minute, 12)*20+minute%7*15)<<20
+			s.mappings[i] = 270 + minute%7*15
+			s.history[i] = (4 + minute%2) << 20
 		}
 		for c := range s.latencies {
 			s.latencies[c] = []time.Duration{3 * time.Millisecond, 4 * time.Millisecond, 5 * time.Millisecond}
@@ -28,6 +30,8 @@ func TestReport(t *testing.T) {
 		"PASS: memory, disk use and latency are level": func(int64, *sample) {},
 		"FAIL: node 1 mean memory":                     func(m int64, s *sample) { s.memory[1] = (20 + 2*m) << 20 },
 		"FAIL: node 2 mean disk use":                   func(m int64, s *sample) { s.disk[2] += 10 * m << 20 },
+		"FAIL: node 0 mean mappings":                   func(m int64, s *sample) { s.mappings[0] += 3 * m },
+		"FAIL: node 1 mean history files":              func(m int64, s *sample) { s.history[1] += m << 17 },
 		"FAIL: a node used 300 MiB":                    func(m int64, s *sample) { s.memory[0] = max(s.memory[0], m/60*300<<20) },
 		"FAIL: 60 commands failed":                     func(_ int64, s *sample) { s.failed = 1 },
 		"FAIL: 60 replies were wrong":                  func(_ int64, s *sample) { s.wrong = []string{"GET"} },
