@@ -166,7 +166,7 @@ func clients(c *Config) []Setting {
 				"to the leader. A replica that serves reads contacts its leader four times per interval."},
 		{Key: "shutdown-timeout-ms", value: milliseconds(&c.ShutdownTimeout, 0, time.Hour),
 			Help: "Time that running commands get to finish at shutdown. The outcome of a command that is cut off " +
-				"is unknown to its client."},
+				"is unknown to its client. Before that, a node may take nine tenths of this time to move a large fleet of TLS clients."},
 		{Key: "request-bytes-max", value: integer(&c.Server.MaxRequestBytes, 64*kib, 512*mib), small: 8 * mib,
 			Help: "Maximum size of one command with its arguments. Each connection can buffer this much."},
 		{Key: "output-buffer-bytes-max", value: integer(&c.Server.OutputBufferBytes, 64*kib, 4*gib),

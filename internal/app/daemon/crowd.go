@@ -3,11 +3,7 @@ package daemon
 import (
 	"context"
 	"slices"
-	"time"
 )
-
-// crowdTimeMax is below the 10 s after which Docker kills a container by default.
-const crowdTimeMax = 9 * time.Second
 
 // DisconnectCrowd implements runningNode. The node stays ready meanwhile, because a load balancer would otherwise cut
 // all connections at once.
@@ -18,7 +14,8 @@ func (k *kahunaNode) DisconnectCrowd(ctx context.Context) {
 	}
 	k.log.Info().Int("connections", len(crowd)).Msg("disconnecting waiting TLS clients gradually before the shutdown")
 	drainLeaders(ctx, k) // The clients' routes would lead them back to a leader.
-	crowd.Disconnect(ctx, min(k.cfg.ShutdownTimeout, crowdTimeMax), k.reachesPeer)
+	// With the default timeout, this ends before the 10 s after which Docker kills a container.
+	crowd.Disconnect(ctx, k.cfg.ShutdownTimeout/10*9, k.reachesPeer)
 }
 
 func (k *kahunaNode) reachesPeer() bool {
