@@ -149,6 +149,8 @@ func (d *prefixDeletion) explain(err error, batchKeys int) error {
 	switch {
 	case errors.Is(err, errHoldEnded):
 		return exit.With(exit.No, fmt.Errorf("stopped after deleting %s: a surrounding lock is no longer held", done))
+	case replyPrefix(err) == "NOPERM":
+		return exit.With(code, fmt.Errorf("stopped after deleting %s: %w", done, err))
 	case code == exit.Uncertain:
 		done += fmt.Sprintf(", and possibly up to %d more", batchKeys)
 	case code == exit.Unavailable && d.deleted > 0:

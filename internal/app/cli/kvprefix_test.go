@@ -93,6 +93,7 @@ func TestPrefixDeletion(t *testing.T) {
 		"lost reply":     {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
 		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
 		"down later":     {listed(first, on("DEL pz", clusterDown)), exit.Uncertain, "deleting 7 keys;"},
+		"no DEL":         {listed(on(first.request, "-NOPERM no")), exit.NoPermission, "deleting 0 keys: NOPERM"},
 		"hold ends":      {fenced(on(assert.request, "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
 		"ends at commit": {fenced(assert, last, on("COMMIT", "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
 		"conflict":       {steps: fenced(assert, last, on("COMMIT", "-CONFLICT no"), begin, assert, last, commit)},
