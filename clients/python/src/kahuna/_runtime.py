@@ -8,7 +8,9 @@ thread, without an event loop.
 import _thread
 import asyncio
 import contextlib
+import inspect
 import os
+import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
@@ -71,6 +73,16 @@ class Runtime(Protocol):
 
     async def join(self) -> None:
         """Wait for the background work that must end before the program does."""
+
+
+def _partly_patched() -> bool:
+    """Report whether a library such as gevent has replaced either sockets or threads, but not both.
+
+    A socket then belongs to one thread, or a wait blocks all greenlets, so no thread can read for another.
+    """
+    native_sockets = socket.socket.__module__ == "socket"
+    native_threads = inspect.isbuiltin(_thread.start_new_thread)
+    return native_sockets != native_threads
 
 
 def run_blocking(work: Awaitable[T]) -> T:
@@ -159,6 +171,8 @@ class ThreadRuntime:
         return _start_thread(lambda: run_blocking(work()))
 
     def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
+        if _partly_patched():
+            return False
         return _start_thread(lambda: run_blocking(work()), then, atomic=True)
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
