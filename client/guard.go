@@ -27,9 +27,13 @@ type guard struct {
 	// commands and writes are those of the last attempt.
 	commands [][]string
 	writes   []outsideWrite
-	// causes has the outside writes that have caused a conflict.
-	causes map[use]bool
+	// causes has the outside writes that have caused a conflict, each with the revision at which a further write repeats it.
+	// That is usually anyRevision. But a conditional write before the key's first use may be a repair, such as the refill
+	// of a bucket, which can be needed again once another client has written the key.
+	causes map[use]int64
 }
+
+const anyRevision = -1
 
 // writtenName is a key or a sequence.
 type writtenName struct {
@@ -61,6 +65,19 @@ func usesOf(args []string) (uses []use) {
 	return uses
 }
 
+// alwaysChanges reports whether a command is known to change its key each time that it runs.
+func alwaysChanges(args []string) bool {
+	command := strings.ToUpper(args[0])
+	if command == "SET" || command == "KSET" {
+		isCondition := func(option string) bool {
+			return slices.Contains([]string{"IFEQ", "IFNE", "IFREV", "IFTS"}, strings.ToUpper(option))
+		}
+		return !slices.ContainsFunc(args[min(3, len(args)):], isCondition)
+	}
+	begins := func(prefix string) bool { return strings.HasPrefix(command, prefix) }
+	return slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "MSET", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
+}
+
 // outsideWrite is a successful request outside the transaction.
 type outsideWrite struct {
 	use
@@ -68,6 +85,8 @@ type outsideWrite struct {
 	position int
 	// commit is the timestamp of a nested transaction, which may only have read the key, or 0.
 	commit int64
+	// always is the result of alwaysChanges.
+	always bool
 }
 
 type guardKey struct{ pool *Pool }
@@ -100,11 +119,11 @@ func (g *guard) recordCommand(args []string) {
 }
 
 // recordWrite notes a write outside the transaction and those around it.
-func (g *guard) recordWrite(u use, commit int64) {
+func (g *guard) recordWrite(u use, commit int64, always bool) {
 	for ; g != nil; g = g.outer {
 		g.mu.Lock()
 		if g.running {
-			g.writes = append(g.writes, outsideWrite{u, len(g.commands), commit})
+			g.writes = append(g.writes, outsideWrite{u, len(g.commands), commit, always})
 		}
 		g.mu.Unlock()
 	}
@@ -114,23 +133,39 @@ func (g *guard) recordWrite(u use, commit int64) {
 // not use the fields that it needs, because the function is not running.
 func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
 	for _, w := range g.writes {
-		if g.causes[w.use] || !w.name.isNamedBy(err) {
+		if g.causes[w.use] == anyRevision || !w.name.isNamedBy(err) {
 			continue
 		}
-		commands := g.commands
-		if pessimistic { // The attempt sees the writes that precede its lock.
-			commands = commands[:w.position]
+		usedBefore := w.name.isUsedBy(g.commands[:w.position])
+		// A pessimistic attempt sees the writes that precede its lock.
+		usedLater := !pessimistic && w.name.isUsedBy(g.commands[w.position:])
+		mayOnlyHaveRead := w.commit != 0 && !w.name.sequence
+		switch {
+		case !usedBefore && !usedLater:
+		case mayOnlyHaveRead && g.version(ctx, w.name, w.commit).number("timestamp") != w.commit:
+		case usedBefore || w.always:
+			g.causes[w.use] = anyRevision
+		default:
+			g.causes[w.use] = g.version(ctx, w.name, g.start).number("revision") + 1
 		}
-		if slices.ContainsFunc(commands, func(args []string) bool { return slices.Contains(args[1:], w.name.text) }) {
-			certain := w.commit == 0 || w.name.sequence
-			g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
+	}
+	// The causes of one name must agree, or a deletion could precede a write that is then refused.
+	for certain, revision := range g.causes {
+		for u := range g.causes {
+			if revision == anyRevision && u.name == certain.name {
+				g.causes[u] = anyRevision
+			}
 		}
 	}
 }
 
-// version returns the metadata of a key at a timestamp. It has no parts if the key is missing or unreadable.
+// version returns the metadata of a key at a timestamp, or for 0 at present. It has no parts if the key is missing or unreadable.
 func (g *guard) version(ctx context.Context, key writtenName, at int64) *Reply {
-	r, _ := g.pool.call(ctx, true, "KGET", key.text, "META", "ASOF", decimal(at))
+	args := []string{"KGET", key.text, "META"}
+	if at != 0 {
+		args = append(args, "ASOF", decimal(at))
+	}
+	r, _ := g.pool.call(ctx, true, args...)
 	return &r
 }
 
@@ -141,10 +176,16 @@ func (g *guard) repeats(ctx context.Context, u use) bool {
 		return false
 	}
 	g.mu.Lock()
-	isCause := g.running && (g.causes[u] || g.causes[use{name: u.name}])
+	var revisions []int64
+	if g.running {
+		revisions = []int64{g.causes[u], g.causes[use{name: u.name}]}
+	}
 	start := g.start
 	g.mu.Unlock()
-	if !isCause {
+	applies := func(revision int64) bool {
+		return revision == anyRevision || (revision > 0 && g.version(ctx, u.name, 0).number("revision") == revision)
+	}
+	if !slices.ContainsFunc(revisions, applies) {
 		return g.outer.repeats(ctx, u)
 	}
 	return u.name.sequence || len(g.version(ctx, u.name, start).Parts) > 0
@@ -175,22 +216,25 @@ func (g *guard) send(ctx context.Context, args []string, do func() (Reply, error
 	// Nil usually means a failed condition, but a script can return it after a write.
 	mayHaveWritten := !r.Nil() || strings.HasPrefix(strings.ToUpper(args[0]), "EVAL")
 	if err == nil && mayHaveWritten {
+		always := alwaysChanges(args)
 		for _, u := range uses {
-			g.recordWrite(u, 0)
+			g.recordWrite(u, 0, always)
 		}
 	}
 	return r, err
 }
 
-// nestedCandidates returns the names that the attempt may have written, if it is nested.
+// nestedCandidates returns the names that the attempt may have written, if it is nested. A name maps to true if
+// alwaysChanges holds for one of its commands.
 func (g *guard) nestedCandidates() map[writtenName]bool {
 	if g.outer == nil {
 		return nil
 	}
 	names := map[writtenName]bool{}
 	for _, args := range g.commands {
+		always := alwaysChanges(args)
 		for _, u := range usesOf(args) {
-			names[u.name] = true
+			names[u.name] = names[u.name] || always
 		}
 	}
 	return names
@@ -208,8 +252,8 @@ func (g *guard) checkCommit(ctx context.Context, tx *Tx) error {
 
 // recordCommit tells the surrounding transactions of the commit.
 func (g *guard) recordCommit(timestamp int64) {
-	for name := range g.nestedCandidates() {
-		g.outer.recordWrite(use{name: name}, timestamp)
+	for name, always := range g.nestedCandidates() {
+		g.outer.recordWrite(use{name: name}, timestamp, always)
 	}
 }
 
@@ -224,6 +268,10 @@ func (n writtenName) isNamedBy(err error) bool {
 	quoted := strings.NewReplacer("\r", " ", "\n", " ").Replace(n.text[:min(len(n.text), quotedBytes)])
 	server, ok := errors.AsType[*ServerError](err)
 	return ok && strings.HasPrefix(server.Text, fmt.Sprintf("CONFLICT %s '%s' ", n.kind(), quoted))
+}
+
+func (n writtenName) isUsedBy(commands [][]string) bool {
+	return slices.ContainsFunc(commands, func(args []string) bool { return slices.Contains(args[1:], n.text) })
 }
 
 func (n writtenName) refusal() error {

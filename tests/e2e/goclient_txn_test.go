@@ -99,12 +99,14 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	for name, via := range map[string]func(string) helper{"direct": direct, "nested": nested} {
 		check(name, true, false, "INCR @", via("decrby @ 5"), via("decrby @ 5"))
 		expect(t, c, `$"5"`, "GET", stock)
-		for _, line := range []string{"APPEND @ 1", "MSET other 1 @ 1", "SETEX @ 600 1", "EVAL redis.call('DECR',KEYS[1]) 1 @"} {
-			check(name+" "+line, true, false, "INCR @", via(line), via(line))
+		check(name+" MSET", true, false, "INCR @", via("MSET other 1 @ 1"), via("MSET other 1 @ 1"))
+		for _, line := range []string{"APPEND @ 1", "SETEX @ 600 1", "EVAL redis.call('DECR',KEYS[1]) 1 @"} {
+			check(name+" "+line, true, false, "GET @", via(line), via(line))
+			check(name+" "+line+" after another writer", false, false, "INCR @", via(line), via(line))
 		}
 		do(t, c, "RPUSH", name, "a", "b", "c")
-		check(name+" pop", true, false, "RPUSH "+name+" d", via("LPOP "+name), via("LPOP "+name))
-		expect(t, c, "3", "LLEN", name)
+		check(name+" pop", true, false, "LLEN "+name, via("LPOP "+name), via("LPOP "+name))
+		expect(t, c, "2", "LLEN", name)
 		replace := func(ctx context.Context) error { return errors.Join(via("DEL @")(ctx), via("SET @ 1")(ctx)) }
 		check(name+" replace", true, false, "INCR @", replace, replace)
 		expect(t, c, `$"2"`, "GET", stock)
@@ -126,9 +128,10 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	next := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Next(ctx)) }
 	reserve := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Reserve(ctx, 2)) }
 	script := nested("EVAL redis.call('DECR',KEYS[1]) 1 @")
-	check("Set", true, false, "INCR @", compareAndSet, compareAndSet)
+	check("Set", true, false, "GET @", compareAndSet, compareAndSet)
+	check("Set after another writer", false, false, "INCR @", compareAndSet, compareAndSet)
 	check("Sequence", true, false, "SEQNEXT @", next, reserve)
-	check("script", true, false, "INCR @", script, script)
+	check("script", true, false, "GET @", script, script)
 	check("before a pessimistic lock", false, true, "INCR @", script, script)
 
 	err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error {

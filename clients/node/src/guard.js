@@ -15,6 +15,7 @@ import { fields, Request } from "./request.js";
  * @typedef {object} Write
  * @property {Name[]} names
  * @property {number} position the number of the attempt's commands before it
+ * @property {boolean} always see alwaysChanges
  * @property {bigint} [commit] the timestamp of a nested transaction, which may only have read its keys
  */
 
@@ -27,6 +28,8 @@ const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg)))
 const includes = (names, { kind, text }) => names.some((other) => other.kind === kind && other.text.equals(text));
 /** @type {(name: Name, error: string) => boolean} */
 const isNamedBy = ({ kind, text }, error) => error.startsWith(`CONFLICT ${kind} '${text.toString("utf8", 0, QUOTED_BYTES).replace(/[\r\n]/g, " ")}' `);
+/** @type {(name: Name, commands: Value[][]) => boolean} */
+const isUsedBy = ({ text }, commands) => commands.some(([, ...args]) => args.some((arg) => text.equals(bytesOf(arg))));
 /** @type {(name: Name) => TypeError} */
 const refusal = ({ kind, text }) =>
   new TypeError(
@@ -44,6 +47,15 @@ function candidates([command, ...args]) {
   return idempotent ? [] : [{ kind: "sequence", text: bytesOf(args[0]) }];
 }
 
+/**
+ * @param {Value[]} command
+ * @returns {boolean} whether it is known to change its key each time that it runs
+ */
+function alwaysChanges([name, , , ...options]) {
+  if (name === "SET" || name === "KSET") return !options.some((option) => /^IF(EQ|NE|REV|TS)$/i.test(String(option)));
+  return /^(H?INCR|DECR|MSET|[LR]PUSH|XADD|SEQNEXT)/.test(String(name));
+}
+
 /** Finds the outside writes that have made the attempts of one transaction conflict. */
 export class Guard {
   /** @type {Value[][]} those of the attempt */
@@ -56,6 +68,12 @@ export class Guard {
   #writes = [];
   /** @type {Name[]} the names whose outside writes have caused a conflict */
   #causes = [];
+  /**
+   * A conditional write before the key's first use may be a repair, such as the refill of a bucket. It can be needed again
+   * once another client has written the key, so it is a cause only while the key has this revision.
+   * @type {(Name & {revision: bigint})[]}
+   */
+  #repairs = [];
 
   /**
    * @param {Pool} pool
@@ -99,26 +117,32 @@ export class Guard {
    * @returns {Promise<void>}
    */
   async findCause(error, pessimistic) {
-    for (const { names, position, commit } of this.#writes) {
+    for (const { names, position, always, commit } of this.#writes) {
       for (const name of names) {
         if (!isNamedBy(name, error) || includes(this.#causes, name)) continue;
         // A pessimistic attempt sees the writes that precede its lock.
         const commands = pessimistic ? this.commands.slice(0, position) : this.commands;
-        const used = commands.some(([, ...args]) => args.some((arg) => name.text.equals(bytesOf(arg))));
-        if (!used) continue;
+        if (!isUsedBy(name, commands)) continue;
         const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
-        if (changed) this.#causes.push(name);
+        if (!changed) continue;
+        if (always || isUsedBy(name, this.commands.slice(0, position))) {
+          this.#causes.push(name);
+        } else {
+          const { revision = 0n } = await this.#version(name, this.#start);
+          this.#repairs = [...this.#repairs.filter((other) => !includes([other], name)), { ...name, revision: revision + 1n }];
+        }
       }
     }
   }
 
   /**
    * @param {Name} key
-   * @param {bigint} at
+   * @param {bigint} [at] the present by default
    * @returns {Promise<{timestamp?: bigint, revision?: bigint}>} no fields if the key is missing or unreadable
    */
   async #version(key, at) {
-    const reply = await new Request(this.#pool).run("read", ["KGET", key.text, "META", "ASOF", at]).catch(() => null);
+    const asOf = at === undefined ? [] : ["ASOF", at];
+    const reply = await new Request(this.#pool).run("read", ["KGET", key.text, "META", ...asOf]).catch(() => null);
     return fields(reply ?? []);
   }
 
@@ -128,7 +152,10 @@ export class Guard {
    * @returns {Promise<boolean>} whether a write would repeat a cause; one that creates its key or fails its condition does not
    */
   async #repeats(name, ifRevision) {
-    if (!includes(this.#causes, name)) return false;
+    if (!includes(this.#causes, name)) {
+      const repair = this.#repairs.find((other) => includes([other], name));
+      if (!repair || (await this.#version(name)).revision !== repair.revision) return false;
+    }
     if (name.kind === "sequence") return true;
     const { revision } = await this.#version(name, this.#start);
     return revision !== undefined && String(ifRevision ?? revision) === String(revision);
@@ -144,7 +171,7 @@ export class Guard {
    */
   async checkCommit(hasWritten) {
     for (const guard of Guard.#active(this.#outer, this.#pool)) {
-      for (const name of guard.#causes) {
+      for (const name of [...guard.#causes, ...guard.#repairs]) {
         const suspect = includes(this.commands.flatMap(candidates), name) && (await guard.#repeats(name));
         if (suspect && (name.kind === "sequence" || (await hasWritten(name.text)))) throw refusal(name);
       }
@@ -158,7 +185,9 @@ export class Guard {
    */
   recordCommit(commit) {
     for (const guard of Guard.#active(this.#outer, this.#pool)) {
-      guard.#writes.push({ names: this.commands.flatMap(candidates), position: guard.commands.length, commit });
+      const position = guard.commands.length;
+      guard.#writes.push({ names: this.commands.filter(alwaysChanges).flatMap(candidates), position, always: true, commit });
+      guard.#writes.push({ names: this.commands.flatMap(candidates), position, always: false, commit });
     }
   }
 
@@ -180,7 +209,7 @@ export class Guard {
     }
     const reply = await send();
     if (reply !== null && command[0] !== "KDEL") {
-      for (const guard of guards) guard.#writes.push({ names: [name], position: guard.commands.length });
+      for (const guard of guards) guard.#writes.push({ names: [name], position: guard.commands.length, always: alwaysChanges(command) });
     }
     return reply;
   }

@@ -340,10 +340,7 @@ test("the library's name", async (t) => {
 function shop() {
   const other = randomUUID();
   const stock = `${other}it's\r\n ${"é".repeat(70)}`;
-  const take = async () => {
-    const { revision } = await client.get(stock);
-    await client.set(stock, revision, { ifRevision: revision });
-  };
+  const take = () => client.set(stock, 8);
   // Each attempt begins with the next helper. Another client makes all but the last conflict on the stock.
   const contend = async (helpers, { shared = "INCR", pessimistic } = {}) => {
     const work = async (tx) => {
@@ -378,11 +375,21 @@ test("a function writes once outside its transaction", async () => {
   for (const helper of [
     take,
     () => Promise.all([sleep(1).then(async () => (async () => client.set(stock, 8))())]).finally(() => {}),
-    nested("EVAL", "redis.call('DECR', KEYS[1])", 1, Buffer.from(stock)),
+    nested("DECR", stock),
   ]) {
     await check(helper);
     await assert.rejects(contend([helper, helper]), /that write remains/);
     await client.transaction(async (tx) => [await tx.get(stock), await helper()]);
+  }
+  const swap = async () => {
+    const { revision } = await client.get(stock);
+    await client.set(stock, revision, { ifRevision: revision });
+  };
+  for (const helper of [swap, nested("EVAL", "redis.call('DECR', KEYS[1])", 1, Buffer.from(stock))]) {
+    await check(helper);
+    // Before the first use, a conditional write may be repeated only after another client's write.
+    await contend([helper, helper]);
+    await assert.rejects(contend([helper, helper], { shared: "GET" }), /that write remains/);
   }
   await check(take, true);
   for (const helper of [() => client.sequence(stock).next(), nested("SEQNEXT", stock)]) {

@@ -376,8 +376,7 @@ class OutsideWrites(unittest.TestCase):
         return lambda: self.client.transaction(lambda tx: tx.call(*command))
 
     def take(self) -> None:
-        old = self.client.get(self.stock)
-        self.client.set(self.stock, int(old.text) - 1, if_revision=old.revision)
+        self.client.set(self.stock, int(self.client.get(self.stock).text) - 1)
 
     def contend(self, *helpers: Helper, shared: str = "INCR", pessimistic: bool = False) -> None:
         """Begin each attempt with the next helper. Another client makes all but the last conflict on the stock."""
@@ -417,8 +416,15 @@ class OutsideWrites(unittest.TestCase):
                 self.client.transaction(work, pessimistic=pessimistic, timeout=PATIENCE)
             self.assertEqual(self.client.get(self.stock).revision, before + 1)
 
-        script = self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock)
-        for helper in self.take, lambda: self.client.set(self.stock, 8), script:
+        def swap() -> None:
+            self.client.set(self.stock, 3, if_revision=self.client.get(self.stock).revision)
+
+        for helper in swap, self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock):
+            check(helper)
+            # Before the first use, a conditional write may be repeated only after another client's write.
+            self.contend(helper, helper)
+            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper, shared="GET")
+        for helper in self.take, self.nested("DECR", self.stock):
             check(helper)
             self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper)
         check(self.take, pessimistic=True)
@@ -621,9 +627,22 @@ class Watches(unittest.TestCase):
     def test_an_exception_during_the_start_of_the_thread_reaches_the_caller(self) -> None:
         since = self.client.timestamp()
         self.client.set(self.name, 1)
-        with mock.patch("_thread.start_new_thread", side_effect=RuntimeError("time limit")):
+        with (
+            mock.patch("_thread.start_new_thread", side_effect=RuntimeError("time limit")),
+            mock.patch("kahuna._runtime._partly_patched", return_value=False),
+        ):
             self.assertRaises(RuntimeError, next, self.client.watch(self.name, since=since))
         self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE)
+
+    def test_a_watch_reads_for_itself_if_only_sockets_are_patched(self) -> None:
+        class Patched(socket.socket):
+            pass
+
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        with mock.patch("socket.socket", Patched), mock.patch("kahuna._multiplexer.Multiplexer.serve") as serve:
+            self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE)
+        serve.assert_not_called()
 
     def test_a_large_batch_does_not_block_a_large_reply(self) -> None:
         def serve() -> None:
