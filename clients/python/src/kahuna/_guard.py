@@ -159,7 +159,7 @@ class Guard:
 
     async def _version(self, key: _Name, at: int | None = None) -> dict[bytes, Any]:
         """Return the metadata of a key now or at a timestamp, or nothing if the key is missing or unreadable."""
-        as_of = () if at is None else ("ASOF", at)
+        as_of: list[Arg] = [] if at is None else ["ASOF", at]
         try:
             return fields(await Request(self._pool).run(Effect.READ, "KGET", key.text, "META", *as_of) or [])
         except KahunaError:
