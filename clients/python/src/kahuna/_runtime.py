@@ -75,14 +75,14 @@ class Runtime(Protocol):
         """Wait for the background work that must end before the program does."""
 
 
-def _partly_patched() -> bool:
-    """Report whether a library such as gevent has replaced either sockets or threads, but not both.
+def _is_patched() -> bool:
+    """Report whether a library such as gevent has replaced sockets or threads.
 
-    A socket then belongs to one thread, or a wait blocks all greenlets, so no thread can read for another.
+    Sockets and locks can then belong to one native thread, so no thread can read for another.
     """
     native_sockets = socket.socket.__module__ == "socket"
     native_threads = inspect.isbuiltin(_thread.start_new_thread)
-    return native_sockets != native_threads
+    return not (native_sockets and native_threads)
 
 
 def run_blocking(work: Awaitable[T]) -> T:
@@ -171,7 +171,7 @@ class ThreadRuntime:
         return _start_thread(lambda: run_blocking(work()))
 
     def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
-        if _partly_patched():
+        if _is_patched():
             return False
         return _start_thread(lambda: run_blocking(work()), then, atomic=True)
 
