@@ -27,13 +27,9 @@ type guard struct {
 	// commands and writes are those of the last attempt.
 	commands [][]string
 	writes   []outsideWrite
-	// causes has the outside writes that have caused a conflict, each with the revision at which a further write repeats it.
-	// That is usually anyRevision. But a conditional write before the key's first use may be a repair, such as the refill
-	// of a bucket, which can be needed again once another client has written the key.
-	causes map[use]int64
+	// causes has the outside writes that have caused a conflict.
+	causes map[use]bool
 }
-
-const anyRevision = -1
 
 // writtenName is a key or a sequence.
 type writtenName struct {
@@ -70,12 +66,12 @@ func alwaysChanges(args []string) bool {
 	command := strings.ToUpper(args[0])
 	if command == "SET" || command == "KSET" {
 		isCondition := func(option string) bool {
-			return slices.Contains([]string{"IFEQ", "IFNE", "IFREV", "IFTS"}, strings.ToUpper(option))
+			return slices.Contains([]string{"NX", "IFEQ", "IFNE", "IFREV", "IFTS"}, strings.ToUpper(option))
 		}
 		return !slices.ContainsFunc(args[min(3, len(args)):], isCondition)
 	}
 	begins := func(prefix string) bool { return strings.HasPrefix(command, prefix) }
-	return slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "MSET", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
+	return command == "MSET" || slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
 }
 
 // outsideWrite is a successful request outside the transaction.
@@ -132,40 +128,34 @@ func (g *guard) recordWrite(u use, commit int64, always bool) {
 // findCause notes the name in the attempt's error, if an outside write of it has caused that error. Other goroutines do
 // not use the fields that it needs, because the function is not running.
 func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
+	// If one early write of a name counts, all do. A deletion could otherwise precede a write that is then refused.
+	early := map[writtenName]bool{}
 	for _, w := range g.writes {
-		if g.causes[w.use] == anyRevision || !w.name.isNamedBy(err) {
-			continue
-		}
-		usedBefore := w.name.isUsedBy(g.commands[:w.position])
-		// A pessimistic attempt sees the writes that precede its lock.
-		usedLater := !pessimistic && w.name.isUsedBy(g.commands[w.position:])
-		mayOnlyHaveRead := w.commit != 0 && !w.name.sequence
-		switch {
-		case !usedBefore && !usedLater:
-		case mayOnlyHaveRead && g.version(ctx, w.name, w.commit).number("timestamp") != w.commit:
-		case usedBefore || w.always:
-			g.causes[w.use] = anyRevision
-		default:
-			g.causes[w.use] = g.version(ctx, w.name, g.start).number("revision") + 1
+		// A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
+		// creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
+		if w.always && !pessimistic && w.name.isNamedBy(err) {
+			early[w.name] = w.name.isUsedBy(g.commands) && g.existed(ctx, w.name, g.start)
 		}
 	}
-	// The causes of one name must agree, or a deletion could precede a write that is then refused.
-	for certain, revision := range g.causes {
-		for u := range g.causes {
-			if revision == anyRevision && u.name == certain.name {
-				g.causes[u] = anyRevision
-			}
+	for _, w := range g.writes {
+		if g.causes[w.use] || !w.name.isNamedBy(err) {
+			continue
+		}
+		if early[w.name] || w.name.isUsedBy(g.commands[:w.position]) {
+			certain := w.commit == 0 || w.name.sequence
+			g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
 		}
 	}
 }
 
-// version returns the metadata of a key at a timestamp, or for 0 at present. It has no parts if the key is missing or unreadable.
+// existed reports whether a name is a sequence, or a key that was readable at a timestamp.
+func (g *guard) existed(ctx context.Context, name writtenName, at int64) bool {
+	return name.sequence || len(g.version(ctx, name, at).Parts) > 0
+}
+
+// version returns the metadata of a key at a timestamp. It has no parts if the key is missing or unreadable.
 func (g *guard) version(ctx context.Context, key writtenName, at int64) *Reply {
-	args := []string{"KGET", key.text, "META"}
-	if at != 0 {
-		args = append(args, "ASOF", decimal(at))
-	}
-	r, _ := g.pool.call(ctx, true, args...)
+	r, _ := g.pool.call(ctx, true, "KGET", key.text, "META", "ASOF", decimal(at))
 	return &r
 }
 
@@ -176,19 +166,13 @@ func (g *guard) repeats(ctx context.Context, u use) bool {
 		return false
 	}
 	g.mu.Lock()
-	var revisions []int64
-	if g.running {
-		revisions = []int64{g.causes[u], g.causes[use{name: u.name}]}
-	}
+	isCause := g.running && (g.causes[u] || g.causes[use{name: u.name}])
 	start := g.start
 	g.mu.Unlock()
-	applies := func(revision int64) bool {
-		return revision == anyRevision || (revision > 0 && g.version(ctx, u.name, 0).number("revision") == revision)
-	}
-	if !slices.ContainsFunc(revisions, applies) {
+	if !isCause {
 		return g.outer.repeats(ctx, u)
 	}
-	return u.name.sequence || len(g.version(ctx, u.name, start).Parts) > 0
+	return g.existed(ctx, u.name, start)
 }
 
 // wouldChange reports whether a command changes a key, by running it in a transaction that rolls back.

@@ -78,7 +78,7 @@ func (p *Pool) TxnWith(ctx context.Context, o TxnOptions, fn func(tx *Tx) error)
 	}
 	ctx, cancel := within(ctx, p.open)
 	defer cancel()
-	g := &guard{pool: p, outer: guardOf(ctx, p), causes: map[use]int64{}}
+	g := &guard{pool: p, outer: guardOf(ctx, p), causes: map[use]bool{}}
 	for pause := conflictPauseFirst; ; pause = min(2*pause, pauseMax) {
 		again, err := p.attempt(ctx, o, g, fn)
 		if !again || !sleep(ctx, pause/2+rand.N(pause/2)) {

@@ -52,8 +52,8 @@ function candidates([command, ...args]) {
  * @returns {boolean} whether it is known to change its key each time that it runs
  */
 function alwaysChanges([name, , , ...options]) {
-  if (name === "SET" || name === "KSET") return !options.some((option) => /^IF(EQ|NE|REV|TS)$/i.test(String(option)));
-  return /^(H?INCR|DECR|MSET|[LR]PUSH|XADD|SEQNEXT)/.test(String(name));
+  if (name === "SET" || name === "KSET") return !options.some((option) => /^(NX|IF(EQ|NE|REV|TS))$/i.test(String(option)));
+  return /^(H?INCR|DECR|MSET$|[LR]PUSH|XADD|SEQNEXT)/.test(String(name));
 }
 
 /** Finds the outside writes that have made the attempts of one transaction conflict. */
@@ -68,12 +68,6 @@ export class Guard {
   #writes = [];
   /** @type {Name[]} the names whose outside writes have caused a conflict */
   #causes = [];
-  /**
-   * A conditional write before the key's first use may be a repair, such as the refill of a bucket. It can be needed again
-   * once another client has written the key, so it is a cause only while the key has this revision.
-   * @type {(Name & {revision: bigint})[]}
-   */
-  #repairs = [];
 
   /**
    * @param {Pool} pool
@@ -120,29 +114,25 @@ export class Guard {
     for (const { names, position, always, commit } of this.#writes) {
       for (const name of names) {
         if (!isNamedBy(name, error) || includes(this.#causes, name)) continue;
-        // A pessimistic attempt sees the writes that precede its lock.
-        const commands = pessimistic ? this.commands.slice(0, position) : this.commands;
-        if (!isUsedBy(name, commands)) continue;
-        const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
-        if (!changed) continue;
-        if (always || isUsedBy(name, this.commands.slice(0, position))) {
-          this.#causes.push(name);
-        } else {
-          const { revision = 0n } = await this.#version(name, this.#start);
-          this.#repairs = [...this.#repairs.filter((other) => !includes([other], name)), { ...name, revision: revision + 1n }];
+        if (!isUsedBy(name, this.commands.slice(0, position))) {
+          // A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
+          // creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
+          if (pessimistic || !always || !isUsedBy(name, this.commands)) continue;
+          if (name.kind === "key" && (await this.#version(name, this.#start)).revision === undefined) continue;
         }
+        const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
+        if (changed) this.#causes.push(name);
       }
     }
   }
 
   /**
    * @param {Name} key
-   * @param {bigint} [at] the present by default
+   * @param {bigint} at
    * @returns {Promise<{timestamp?: bigint, revision?: bigint}>} no fields if the key is missing or unreadable
    */
   async #version(key, at) {
-    const asOf = at === undefined ? [] : ["ASOF", at];
-    const reply = await new Request(this.#pool).run("read", ["KGET", key.text, "META", ...asOf]).catch(() => null);
+    const reply = await new Request(this.#pool).run("read", ["KGET", key.text, "META", "ASOF", at]).catch(() => null);
     return fields(reply ?? []);
   }
 
@@ -152,10 +142,7 @@ export class Guard {
    * @returns {Promise<boolean>} whether a write would repeat a cause; one that creates its key or fails its condition does not
    */
   async #repeats(name, ifRevision) {
-    if (!includes(this.#causes, name)) {
-      const repair = this.#repairs.find((other) => includes([other], name));
-      if (!repair || (await this.#version(name)).revision !== repair.revision) return false;
-    }
+    if (!includes(this.#causes, name)) return false;
     if (name.kind === "sequence") return true;
     const { revision } = await this.#version(name, this.#start);
     return revision !== undefined && String(ifRevision ?? revision) === String(revision);
@@ -171,7 +158,7 @@ export class Guard {
    */
   async checkCommit(hasWritten) {
     for (const guard of Guard.#active(this.#outer, this.#pool)) {
-      for (const name of [...guard.#causes, ...guard.#repairs]) {
+      for (const name of guard.#causes) {
         const suspect = includes(this.commands.flatMap(candidates), name) && (await guard.#repeats(name));
         if (suspect && (name.kind === "sequence" || (await hasWritten(name.text)))) throw refusal(name);
       }

@@ -387,10 +387,10 @@ test("a function writes once outside its transaction", async () => {
   };
   for (const helper of [swap, nested("EVAL", "redis.call('DECR', KEYS[1])", 1, Buffer.from(stock))]) {
     await check(helper);
-    // Before the first use, a conditional write may be repeated only after another client's write.
-    await contend([helper, helper]);
-    await assert.rejects(contend([helper, helper], { shared: "GET" }), /that write remains/);
+    // Before the first use, a conditional write may be repeated.
+    for (const shared of ["INCR", "GET"]) await contend([helper, helper], { shared });
   }
+  await contend([() => client.delete(stock), nested("SET", stock, 1), swap], { shared: "GET" });
   await check(take, true);
   for (const helper of [() => client.sequence(stock).next(), nested("SEQNEXT", stock)]) {
     await assert.rejects(contend([helper, helper], { shared: "SEQNEXT" }), /wrote sequence/);

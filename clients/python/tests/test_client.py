@@ -421,9 +421,9 @@ class OutsideWrites(unittest.TestCase):
 
         for helper in swap, self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock):
             check(helper)
-            # Before the first use, a conditional write may be repeated only after another client's write.
-            self.contend(helper, helper)
-            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper, shared="GET")
+            for shared in "INCR", "GET":  # Before the first use, a conditional write may be repeated.
+                self.contend(helper, helper, shared=shared)
+        self.contend(lambda: self.client.delete(self.stock), self.nested("SET", self.stock, 1), swap, shared="GET")
         for helper in self.take, self.nested("DECR", self.stock):
             check(helper)
             self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper)
@@ -629,12 +629,12 @@ class Watches(unittest.TestCase):
         self.client.set(self.name, 1)
         with (
             mock.patch("_thread.start_new_thread", side_effect=RuntimeError("time limit")),
-            mock.patch("kahuna._runtime._partly_patched", return_value=False),
+            mock.patch("kahuna._runtime._is_patched", return_value=False),
         ):
             self.assertRaises(RuntimeError, next, self.client.watch(self.name, since=since))
         self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE)
 
-    def test_a_watch_reads_for_itself_if_only_sockets_are_patched(self) -> None:
+    def test_a_watch_reads_for_itself_if_sockets_are_patched(self) -> None:
         class Patched(socket.socket):
             pass
 

@@ -20,7 +20,6 @@ from ._request import Arg, Effect, Request, decode, encode, fields
 from .errors import KahunaError
 
 _QUOTED_BYTES = 128  # how much of a name an error reply shows
-_ANY_REVISION = -1
 
 _running: ContextVar[tuple["Guard", ...]] = ContextVar("kahuna transactions", default=())
 
@@ -83,8 +82,10 @@ def _candidates(commands: Sequence[Sequence[Arg]]) -> set[_Name]:
 def _always_changes(command: Sequence[Arg]) -> bool:
     """Report whether a command is known to change its key each time that it runs."""
     if command[0] in ("SET", "KSET"):
-        return not any(encode(option).upper() in (b"IFEQ", b"IFNE", b"IFREV", b"IFTS") for option in command[3:])
-    return str(command[0]).startswith(("INCR", "DECR", "HINCR", "MSET", "LPUSH", "RPUSH", "XADD", "SEQNEXT"))
+        conditions = b"NX", b"IFEQ", b"IFNE", b"IFREV", b"IFTS"
+        return not any(encode(option).upper() in conditions for option in command[3:])
+    name = str(command[0])
+    return name == "MSET" or name.startswith(("INCR", "DECR", "HINCR", "LPUSH", "RPUSH", "XADD", "SEQNEXT"))
 
 
 class _Write(NamedTuple):
@@ -106,8 +107,7 @@ class Guard:
         self._caller: object = None  # None unless the function is running
         self._start = 0
         self._writes: list[_Write] = []  # those of the attempt
-        # The names whose outside writes have caused a conflict, each with the result of _revision_of.
-        self._causes: dict[_Name, int] = {}
+        self._causes: set[_Name] = set()  # the names whose outside writes have caused a conflict
 
     @contextlib.contextmanager
     def attempt(self, start: int) -> Iterator[None]:
@@ -131,37 +131,27 @@ class Guard:
     async def find_cause(self, error: str, pessimistic: bool) -> None:
         """Note the name in the attempt's error, if an outside write of it has caused that error."""
         for write in self._writes:
-            for name in write.names:
-                if self._causes.get(name) == _ANY_REVISION:
-                    continue
+            for name in write.names - self._causes:
                 if name.is_named_by(error) and await self._invalidated(write, name, pessimistic):
-                    self._causes[name] = await self._revision_of(write, name)
-
-    async def _revision_of(self, write: _Write, name: _Name) -> int:
-        """Return the revision at which a further write repeats a cause.
-
-        A conditional write before the key's first use may be a repair, such as the refill of a bucket. It can be
-        needed again once another client has written the key.
-        """
-        if write.always_changes or name.is_used_by(self.commands[: write.position]):
-            return _ANY_REVISION
-        return int((await self._version(name, self._start)).get(b"revision", 0)) + 1
+                    self._causes.add(name)
 
     async def _invalidated(self, write: _Write, name: _Name, pessimistic: bool) -> bool:
         """Report whether a write has changed a name on which the attempt depends."""
-        # A pessimistic attempt sees the writes that precede its lock.
-        commands = self.commands[: write.position] if pessimistic else self.commands
-        if not name.is_used_by(commands):
-            return False
+        if not name.is_used_by(self.commands[: write.position]):
+            # A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
+            # creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
+            if pessimistic or not write.always_changes or not name.is_used_by(self.commands):
+                return False
+            if name.kind == "key" and not await self._version(name, self._start):
+                return False
         if write.commit is None or name.kind == "sequence":
             return True
         return (await self._version(name, write.commit)).get(b"timestamp") == write.commit
 
-    async def _version(self, key: _Name, at: int | None = None) -> dict[bytes, Any]:
-        """Return the metadata of a key now or at a timestamp, or nothing if the key is missing or unreadable."""
-        as_of: list[Arg] = [] if at is None else ["ASOF", at]
+    async def _version(self, key: _Name, at: int) -> dict[bytes, Any]:
+        """Return the metadata of a key at a timestamp, or nothing if the key is missing or unreadable."""
         try:
-            return fields(await Request(self._pool).run(Effect.READ, "KGET", key.text, "META", *as_of) or [])
+            return fields(await Request(self._pool).run(Effect.READ, "KGET", key.text, "META", "ASOF", at) or [])
         except KahunaError:
             return {}
 
@@ -171,16 +161,13 @@ class Guard:
             return False
         if name.kind == "sequence":
             return True
-        revision = self._causes[name]
-        if revision != _ANY_REVISION and (await self._version(name)).get(b"revision") != revision:
-            return False
         version = await self._version(name, self._start)
         return bool(version) and if_revision in (None, version[b"revision"])
 
     async def check_commit(self, has_written: Callable[[bytes], Awaitable[bool]]) -> None:
         """Raise a refusal if the commit would repeat a write that has made a surrounding transaction conflict."""
         for guard in self._outer:
-            for name in guard._causes.keys() & _candidates(self.commands):
+            for name in guard._causes & _candidates(self.commands):
                 if await guard._repeats(name) and (name.kind == "sequence" or await has_written(name.text)):
                     raise name.refusal()
 
