@@ -74,6 +74,17 @@ func alwaysChanges(args []string) bool {
 	return command == "MSET" || slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
 }
 
+// kindUsedBy returns the kind of the names whose present state a command with arguments may use, or "".
+func kindUsedBy(args []string) string {
+	command := strings.ToUpper(args[0])
+	historical := command == "KGET" && slices.ContainsFunc(args[2:], func(option string) bool { return strings.EqualFold(option, "ASOF") })
+	concernsLocks := strings.HasPrefix(command, "LOCK") || command == "UNLOCK" || command == "LEASE"
+	if historical || concernsLocks {
+		return ""
+	}
+	return writtenName{sequence: strings.HasPrefix(command, "SEQ")}.kind()
+}
+
 // outsideWrite is a successful request outside the transaction.
 type outsideWrite struct {
 	use
@@ -131,21 +142,38 @@ func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
 	// If one early write of a name counts, all do. A deletion could otherwise precede a write that is then refused.
 	early := map[writtenName]bool{}
 	for _, w := range g.writes {
-		// A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
-		// creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
+		// A pessimistic attempt sees the writes that precede its lock. An early write with a condition may be a
+		// repair that is safe to repeat, such as the refill of a bucket.
 		if w.always && !pessimistic && w.name.isNamedBy(err) {
-			early[w.name] = w.name.isUsedBy(g.commands) && g.existed(ctx, w.name, g.start)
+			early[w.name] = early[w.name] || g.uses(ctx, g.commands, w.name)
 		}
 	}
 	for _, w := range g.writes {
-		if g.causes[w.use] || !w.name.isNamedBy(err) {
+		if g.causes[w.use] || !w.name.isNamedBy(err) || !g.existed(ctx, w.name, g.start) {
 			continue
 		}
-		if early[w.name] || w.name.isUsedBy(g.commands[:w.position]) {
+		if early[w.name] || g.uses(ctx, g.commands[:w.position], w.name) {
 			certain := w.commit == 0 || w.name.sequence
 			g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
 		}
 	}
+}
+
+// uses reports whether a name is a key of some command. It asks the server once for each command and position.
+func (g *guard) uses(ctx context.Context, commands [][]string, name writtenName) bool {
+	asked := map[use]bool{}
+	return slices.ContainsFunc(commands, func(args []string) bool {
+		place := use{name, args[0], slices.Index(args[1:], name.text)}
+		if place.argument < 0 || asked[place] || kindUsedBy(args) != name.kind() {
+			return false
+		}
+		asked[place] = true
+		keys, err := g.pool.call(ctx, true, append([]string{"COMMAND", "GETKEYSANDFLAGS"}, args...)...)
+		if err != nil {
+			return place.argument == 0 && serverErrorHas(err, "NOPERM ")
+		}
+		return slices.ContainsFunc(keys.Parts, func(key Reply) bool { return key.Parts[0].Text == name.text })
+	})
 }
 
 // existed reports whether a name is a sequence, or a key that was readable at a timestamp.
@@ -252,10 +280,6 @@ func (n writtenName) isNamedBy(err error) bool {
 	quoted := strings.NewReplacer("\r", " ", "\n", " ").Replace(n.text[:min(len(n.text), quotedBytes)])
 	server, ok := errors.AsType[*ServerError](err)
 	return ok && strings.HasPrefix(server.Text, fmt.Sprintf("CONFLICT %s '%s' ", n.kind(), quoted))
-}
-
-func (n writtenName) isUsedBy(commands [][]string) bool {
-	return slices.ContainsFunc(commands, func(args []string) bool { return slices.Contains(args[1:], n.text) })
 }
 
 func (n writtenName) refusal() error {

@@ -73,10 +73,10 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 			return pool.TxnWith(ctx, patientTxn, func(tx *kahuna.Tx) error { return errorOf(tx.Do(ctx, parse(line)...)) })
 		}
 	}
-	// afterUse runs a helper after the attempt has read a key.
 	var attempt *kahuna.Tx
-	afterUse := func(key string, h helper) helper {
-		return func(ctx context.Context) error { return errors.Join(errorOf(attempt.Do(ctx, "EXISTS", key)), h(ctx)) }
+	// after runs a helper after a command of the attempt.
+	after := func(line string, h helper) helper {
+		return func(ctx context.Context) error { return errors.Join(errorOf(attempt.Do(ctx, parse(line)...)), h(ctx)) }
 	}
 	// check makes the attempt and the other client run the command shared.
 	check := func(name string, refused, pessimistic bool, shared string, helpers ...helper) {
@@ -106,13 +106,13 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 		check(name, true, false, "INCR @", via("decrby @ 5"), via("decrby @ 5"))
 		expect(t, c, `$"5"`, "GET", stock)
 		check(name+" MSET", true, false, "INCR @", via("MSET other 1 @ 1"), via("MSET other 1 @ 1"))
-		check(name+" creation", false, false, "INCR new"+name, via("INCR new"+name), via("INCR new"+name))
+		check(name+" creation", false, false, "INCR new"+name, after("GET new"+name, via("INCR new"+name)), via("INCR new"+name))
 		for _, line := range []string{"APPEND @ 1", "SETEX @ 600 1", "EVAL redis.call('DECR',KEYS[1]) 1 @"} {
-			check(name+" "+line, true, false, "INCR @", afterUse(stock, via(line)), via(line))
+			check(name+" "+line, true, false, "INCR @", after("EXISTS other @", via(line)), via(line))
 			check(name+" early "+line, false, false, "INCR @", via(line), via(line))
 		}
 		do(t, c, "RPUSH", name, "a", "b", "c")
-		check(name+" pop", true, false, "RPUSH "+name+" d", afterUse(name, via("LPOP "+name)), via("LPOP "+name))
+		check(name+" pop", true, false, "RPUSH "+name+" d", after("LLEN "+name, via("LPOP "+name)), via("LPOP "+name))
 		expect(t, c, "3", "LLEN", name)
 		replace := func(ctx context.Context) error { return errors.Join(via("DEL @")(ctx), via("SET @ 1")(ctx)) }
 		check(name+" replace", true, false, "INCR @", replace, replace)
@@ -135,10 +135,13 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	next := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Next(ctx)) }
 	reserve := func(ctx context.Context) error { return errorOf(pool.Sequence(stock).Reserve(ctx, 2)) }
 	script := nested("EVAL redis.call('DECR',KEYS[1]) 1 @")
-	check("Set", true, false, "INCR @", afterUse(stock, compareAndSet), compareAndSet)
+	check("Set", true, false, "INCR @", after("EXISTS other @", compareAndSet), compareAndSet)
+	for _, line := range []string{"SET other @", "LOCKINFO @", "SEQNEXT @", "ECHO @"} {
+		check("Set after "+line, false, false, "GET @", after(line, compareAndSet), compareAndSet)
+	}
 	check("early Set", false, false, "GET @", compareAndSet, compareAndSet)
 	check("Sequence", true, false, "SEQNEXT @", next, reserve)
-	check("script", true, false, "INCR @", afterUse(stock, script), script)
+	check("script", true, false, "INCR @", after("EXISTS other @", script), script)
 	check("before a pessimistic lock", false, true, "INCR @", direct("DECR @"), direct("DECR @"))
 
 	err := pool.TxnWith(t.Context(), patientTxn, func(tx *kahuna.Tx) error {

@@ -28,8 +28,6 @@ const bytesOf = (arg) => (Buffer.isBuffer(arg) ? arg : Buffer.from(String(arg)))
 const includes = (names, { kind, text }) => names.some((other) => other.kind === kind && other.text.equals(text));
 /** @type {(name: Name, error: string) => boolean} */
 const isNamedBy = ({ kind, text }, error) => error.startsWith(`CONFLICT ${kind} '${text.toString("utf8", 0, QUOTED_BYTES).replace(/[\r\n]/g, " ")}' `);
-/** @type {(name: Name, commands: Value[][]) => boolean} */
-const isUsedBy = ({ text }, commands) => commands.some(([, ...args]) => args.some((arg) => text.equals(bytesOf(arg))));
 /** @type {(name: Name) => TypeError} */
 const refusal = ({ kind, text }) =>
   new TypeError(
@@ -54,6 +52,16 @@ function candidates([command, ...args]) {
 function alwaysChanges([name, , , ...options]) {
   if (name === "SET" || name === "KSET") return !options.some((option) => /^(NX|IF(EQ|NE|REV|TS))$/i.test(String(option)));
   return /^(H?INCR|DECR|MSET$|[LR]PUSH|XADD|SEQNEXT)/.test(String(name));
+}
+
+/**
+ * @param {Value[]} command
+ * @returns {Name["kind"] | undefined} the kind of the names whose present state it may use
+ */
+function kindUsedBy([name, , ...options]) {
+  const historical = name === "KGET" && options.some((option) => /^ASOF$/i.test(String(option)));
+  if (historical || /^(LOCK|UNLOCK|LEASE)/.test(String(name))) return undefined;
+  return String(name).startsWith("SEQ") ? "sequence" : "key";
 }
 
 /** Finds the outside writes that have made the attempts of one transaction conflict. */
@@ -114,16 +122,36 @@ export class Guard {
     for (const { names, position, always, commit } of this.#writes) {
       for (const name of names) {
         if (!isNamedBy(name, error) || includes(this.#causes, name)) continue;
-        if (!isUsedBy(name, this.commands.slice(0, position))) {
-          // A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
-          // creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
-          if (pessimistic || !always || !isUsedBy(name, this.commands)) continue;
-          if (name.kind === "key" && (await this.#version(name, this.#start)).revision === undefined) continue;
-        }
+        // A pessimistic attempt sees the writes that precede its lock. An early write with a condition may be a
+        // repair that is safe to repeat, such as the refill of a bucket.
+        const commands = always && !pessimistic ? this.commands : this.commands.slice(0, position);
+        if (!(await this.#uses(commands, name))) continue;
+        if (name.kind === "key" && (await this.#version(name, this.#start)).revision === undefined) continue;
         const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
         if (changed) this.#causes.push(name);
       }
     }
+  }
+
+  /**
+   * @param {Value[][]} commands
+   * @param {Name} name
+   * @returns {Promise<boolean>} whether the name is a key of some command; it asks the server once for each command and position
+   */
+  async #uses(commands, { kind, text }) {
+    const asked = new Set();
+    for (const command of commands.filter((command) => kindUsedBy(command) === kind)) {
+      const position = command.slice(1).findIndex((arg) => text.equals(bytesOf(arg)));
+      const place = `${command[0]} ${position}`;
+      if (position < 0 || asked.has(place)) continue;
+      asked.add(place);
+      const used = await new Request(this.#pool).run("read", ["COMMAND", "GETKEYSANDFLAGS", ...command]).then(
+        (/** @type {[Buffer][]} */ keys) => keys.some(([key]) => text.equals(key)),
+        (/** @type {Error} */ error) => position === 0 && error.message.startsWith("NOPERM"),
+      );
+      if (used) return true;
+    }
+    return false;
   }
 
   /**

@@ -397,6 +397,22 @@ test("a function writes once outside its transaction", async () => {
   }
 });
 
+test("only a key counts as a use", async () => {
+  const { other, stock } = shop();
+  await client.set(stock, 9);
+  const run = (...command) => {
+    let refills = 2;
+    const work = async (tx) => {
+      await tx.call(...command, stock);
+      if (refills-- > 0) await client.set(stock, 3, { ifRevision: (await client.get(stock)).revision });
+      await tx.call("DECR", stock);
+    };
+    return client.transaction(work, { timeoutMs: PATIENCE_MS });
+  };
+  for (const command of [["SET", other], ["LOCKINFO"], ["SEQNEXT"], ["ECHO"]]) await run(...command);
+  await assert.rejects(run("EXISTS", other), /that write remains/);
+});
+
 test("a deletion does not precede a refused write", async () => {
   const { stock, take, contend } = shop();
   for (const remove of [() => client.delete(stock), nested("DEL", stock)]) {

@@ -431,6 +431,21 @@ class OutsideWrites(unittest.TestCase):
         for helper in self.client.sequence(self.stock).next, self.nested("SEQNEXT", self.stock):
             self.assertRaisesRegex(RuntimeError, "wrote sequence", self.contend, helper, helper, shared="SEQNEXT")
 
+    def test_only_a_key_counts_as_a_use(self) -> None:
+        def run(*command: str) -> None:
+            def work(tx: kahuna.Transaction) -> None:
+                tx.call(*command, self.stock)
+                if next(refills, False):
+                    self.client.set(self.stock, 3, if_revision=self.client.get(self.stock).revision)
+                tx.call("DECR", self.stock)
+
+            refills = iter([True, True])
+            self.client.transaction(work, timeout=PATIENCE)
+
+        for command in ["SET", self.other], ["LOCKINFO"], ["SEQNEXT"], ["ECHO"]:
+            run(*command)
+        self.assertRaisesRegex(RuntimeError, "that write remains", run, "EXISTS", self.other)
+
     def test_deletion_does_not_precede_a_refused_write(self) -> None:
         for delete in lambda: self.client.delete(self.stock), self.nested("DEL", self.stock):
             self.contend(delete, delete, self.take)

@@ -58,9 +58,6 @@ class _Name(NamedTuple):
         quoted = self.text[:_QUOTED_BYTES].decode(errors="replace").replace("\r", " ").replace("\n", " ")
         return error.startswith(f"CONFLICT {self.kind} '{quoted}' ")
 
-    def is_used_by(self, commands: Sequence[Sequence[Arg]]) -> bool:
-        return any(self.text in map(encode, command[1:]) for command in commands)
-
     def refusal(self) -> RuntimeError:
         return RuntimeError(
             f"an earlier attempt wrote {self.kind} {decode(self.text)!r} outside its transaction and then conflicted; "
@@ -86,6 +83,15 @@ def _always_changes(command: Sequence[Arg]) -> bool:
         return not any(encode(option).upper() in conditions for option in command[3:])
     name = str(command[0])
     return name == "MSET" or name.startswith(("INCR", "DECR", "HINCR", "LPUSH", "RPUSH", "XADD", "SEQNEXT"))
+
+
+def _kind_used_by(command: Sequence[Arg]) -> str | None:
+    """Return the kind of the names whose present state a command may use."""
+    name = str(command[0])
+    historical = name == "KGET" and any(encode(option).upper() == b"ASOF" for option in command[2:])
+    if historical or name.startswith(("LOCK", "UNLOCK", "LEASE")):
+        return None
+    return "sequence" if name.startswith("SEQ") else "key"
 
 
 class _Write(NamedTuple):
@@ -137,16 +143,34 @@ class Guard:
 
     async def _invalidated(self, write: _Write, name: _Name, pessimistic: bool) -> bool:
         """Report whether a write has changed a name on which the attempt depends."""
-        if not name.is_used_by(self.commands[: write.position]):
-            # A pessimistic attempt sees the writes that precede its lock. An early write that has a condition or
-            # creates its key may be a repair that is safe to repeat, such as the refill of a bucket.
-            if pessimistic or not write.always_changes or not name.is_used_by(self.commands):
-                return False
-            if name.kind == "key" and not await self._version(name, self._start):
-                return False
+        # A pessimistic attempt sees the writes that precede its lock. An early write with a condition may be a
+        # repair that is safe to repeat, such as the refill of a bucket.
+        counts_later_uses = write.always_changes and not pessimistic
+        if not await self._uses(self.commands if counts_later_uses else self.commands[: write.position], name):
+            return False
+        if name.kind == "key" and not await self._version(name, self._start):
+            return False
         if write.commit is None or name.kind == "sequence":
             return True
         return (await self._version(name, write.commit)).get(b"timestamp") == write.commit
+
+    async def _uses(self, commands: Sequence[Sequence[Arg]], name: _Name) -> bool:
+        """Report whether a name is a key of some command. It asks the server once for each command and position."""
+        places = {
+            (command[0], position): command
+            for command in commands
+            for position, arg in enumerate(command[1:])
+            if encode(arg) == name.text and _kind_used_by(command) == name.kind
+        }
+        for (_, position), command in places.items():
+            try:
+                keys = await Request(self._pool).run(Effect.READ, "COMMAND", "GETKEYSANDFLAGS", *command)
+                used = any(key == name.text for key, _ in keys)
+            except KahunaError as error:
+                used = position == 0 and str(error).startswith("NOPERM")
+            if used:
+                return True
+        return False
 
     async def _version(self, key: _Name, at: int) -> dict[bytes, Any]:
         """Return the metadata of a key at a timestamp, or nothing if the key is missing or unreadable."""
