@@ -274,3 +274,14 @@ func TestSpread(t *testing.T) {
 		}
 	}
 }
+
+// A timeout that has sufficed must not double, or a frozen node would leave no time for another.
+func TestOnlyAFailedRepetitionConfirmsSlowness(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		s := slowness{late: true}
+		s.record(batchPlan{timeout: time.Second, failures: 1}, 700*time.Millisecond, failed)
+		if s.confirmed() != failed {
+			t.Errorf("failed: %v; confirmed: %v", failed, s.confirmed())
+		}
+	}
+}

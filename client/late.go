@@ -16,7 +16,7 @@ import (
 type slowness struct {
 	late           bool // the server at addr has replied late
 	addr           int
-	slowRepetition bool // another connection was slow too
+	slowRepetition bool // another connection has timed out too
 }
 
 func (s *slowness) confirmed() bool { return s.late && s.slowRepetition }
@@ -29,7 +29,7 @@ func (s *slowness) record(plan batchPlan, took time.Duration, failed bool) {
 		*s = slowness{}
 	case failed && plan.slow:
 		s.late = false
-	case !fast && plan.failures > 0:
+	case failed && !fast && plan.failures > 0:
 		s.slowRepetition = true
 	}
 }

@@ -327,7 +327,7 @@ export class Renewer {
       this.#slowRepetition = false;
     } else if (failed && request.slow) {
       this.#slow = undefined;
-    } else if (repeats && !fast) {
+    } else if (failed && repeats && !fast) {
       this.#slowRepetition = true;
     }
   }

@@ -129,6 +129,16 @@ simulated("one late reply keeps the timeout", async (client, server) => {
   assert(Math.abs(second.at - first.at - 2500 - 2500 / 16) < 10);
 });
 
+simulated("a slow repetition that succeeds keeps the timeout", async (client, server) => {
+  await client.lease();
+  for (server.delayMs of [2900, 1300]) await sleep(6000);
+  Object.assign(server, { calls: [], delayMs: 1 });
+  server.on("LEASE RENEW", SILENCE, 1);
+  await sleep(9000);
+  const [first, second] = server.calls.filter(({ commands }) => commands[0][0] === "LEASE");
+  assert(Math.abs(second.at - first.at - 2500 - 2500 / 16) < 10);
+});
+
 simulated("a waiter leaves a frozen server within 8 s", async (client, server) => {
   const lease = await client.lease({ ttlMs: 600_000 });
   await client.get("opens a connection");

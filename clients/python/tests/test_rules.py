@@ -1496,6 +1496,18 @@ class Fleets(unittest.TestCase):
             self.assertAlmostEqual(second - first, 2.5 + 2.5 / 16, places=2)
 
     @simulated
+    async def test_a_slow_repetition_that_succeeds_keeps_the_timeout(self, client: Client, server: Server) -> None:
+        async with client.lease():
+            for server.delay in 2.9, 1.3:
+                await asyncio.sleep(6)
+            server.delay = 0
+            server.calls.clear()
+            server.on("LEASE RENEW", SILENCE, times=1)
+            await asyncio.sleep(9)
+            first, second = [call.at for call in server.calls if call.commands[0][0] == "LEASE"][:2]
+            self.assertAlmostEqual(second - first, 2.5 + 2.5 / 16, places=2)
+
+    @simulated
     async def test_a_waiter_leaves_a_frozen_server_within_8_s(self, client: Client, server: Server) -> None:
         lease = await client.lease(600)
         await client.get("opens a connection")

@@ -270,7 +270,7 @@ class Renewer:
             self._slow_repetition = False
         elif failed and request.slow:
             self._slow = None
-        elif repeats and not fast:
+        elif failed and repeats and not fast:
             self._slow_repetition = True
 
     async def _read_late(self, index: int, owed: list[Any], batch: list[Renewal], sent: float) -> None:
