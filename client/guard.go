@@ -29,6 +29,8 @@ type guard struct {
 	writes   []outsideWrite
 	// causes has the outside writes that have caused a conflict.
 	causes map[use]bool
+	// earlyCauses are those that preceded their name's first use. They last for one attempt.
+	earlyCauses []use
 }
 
 // writtenName is a key or a sequence.
@@ -139,6 +141,10 @@ func (g *guard) recordWrite(u use, commit int64, always bool) {
 // findCause notes the name in the attempt's error, if an outside write of it has caused that error. Other goroutines do
 // not use the fields that it needs, because the function is not running.
 func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
+	for _, u := range g.earlyCauses {
+		delete(g.causes, u)
+	}
+	g.earlyCauses = nil
 	// If one early write of a name counts, all do. A deletion could otherwise precede a write that is then refused.
 	early := map[writtenName]bool{}
 	for _, w := range g.writes {
@@ -152,10 +158,14 @@ func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
 		if g.causes[w.use] || !w.name.isNamedBy(err) || !g.existed(ctx, w.name, g.start) {
 			continue
 		}
-		if early[w.name] || g.uses(ctx, g.commands[:w.position], w.name) {
-			certain := w.commit == 0 || w.name.sequence
-			g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
+		if !g.uses(ctx, g.commands[:w.position], w.name) {
+			if !early[w.name] {
+				continue
+			}
+			g.earlyCauses = append(g.earlyCauses, w.use)
 		}
+		certain := w.commit == 0 || w.name.sequence
+		g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
 	}
 }
 

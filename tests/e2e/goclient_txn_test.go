@@ -57,8 +57,8 @@ func goAssertion(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	}
 }
 
-// goRepeatedWrites runs a helper in each of two attempts. Another client makes the first attempt conflict on the helper's key
-// or sequence, and the second attempt rolls back.
+// goRepeatedWrites runs a helper in each attempt. Another client makes all but the last conflict on the helper's key
+// or sequence, and the last attempt rolls back.
 func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	type helper func(ctx context.Context) error
 	c := connect(t, s.Listen)
@@ -89,7 +89,7 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 			if err := helpers[attempts-1](tx.Context()); err != nil {
 				return err
 			}
-			if attempts == 2 {
+			if attempts == len(helpers) {
 				return allowed
 			}
 			tx.Do(t.Context(), parse(shared)...)
@@ -98,7 +98,7 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 			return nil
 		})
 		want := map[bool]string{true: "that write remains", false: "allowed"}[refused]
-		if attempts != 2 || !strings.Contains(err.Error(), want) {
+		if attempts != len(helpers) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: attempt %d returned %v", name, attempts, err)
 		}
 	}
@@ -139,6 +139,8 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 	for _, line := range []string{"SET other @", "LOCKINFO @", "SEQNEXT @", "ECHO @"} {
 		check("Set after "+line, false, false, "GET @", after(line, compareAndSet), compareAndSet)
 	}
+	check("refresh", false, false, "INCR @", direct("SET @ 1"), direct("GET other"), direct("SET @ 1"))
+	check("after a pause", true, false, "INCR @", after("GET @", direct("SET @ 1")), direct("GET other"), direct("SET @ 1"))
 	check("early Set", false, false, "GET @", compareAndSet, compareAndSet)
 	check("Sequence", true, false, "SEQNEXT @", next, reserve)
 	check("script", true, false, "INCR @", after("EXISTS other @", script), script)

@@ -76,6 +76,8 @@ export class Guard {
   #writes = [];
   /** @type {Name[]} the names whose outside writes have caused a conflict */
   #causes = [];
+  /** @type {Name[]} the causes that preceded their first use; they last for one attempt */
+  #early = [];
 
   /**
    * @param {Pool} pool
@@ -119,6 +121,8 @@ export class Guard {
    * @returns {Promise<void>}
    */
   async findCause(error, pessimistic) {
+    this.#causes = this.#causes.filter((name) => !includes(this.#early, name));
+    this.#early = [];
     for (const { names, position, always, commit } of this.#writes) {
       for (const name of names) {
         if (!isNamedBy(name, error) || includes(this.#causes, name)) continue;
@@ -128,7 +132,9 @@ export class Guard {
         if (!(await this.#uses(commands, name))) continue;
         if (name.kind === "key" && (await this.#version(name, this.#start)).revision === undefined) continue;
         const changed = commit === undefined || name.kind === "sequence" || (await this.#version(name, commit)).timestamp === commit;
-        if (changed) this.#causes.push(name);
+        if (!changed) continue;
+        this.#causes.push(name);
+        if (!(await this.#uses(this.commands.slice(0, position), name))) this.#early.push(name);
       }
     }
   }

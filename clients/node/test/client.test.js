@@ -437,6 +437,7 @@ test("other requests are no cause of a conflict and no repetition", async () => 
     await contend([helper, helper, take, helper]);
   }
   await contend([take, () => client.set(stock, 1)], { shared: "DEL" });
+  await contend([take, () => {}, take]); // such as the refresh of a cache
   await contend([take, take], { pessimistic: true });
   for (const helper of [() => client.sequence(stock).next({ key: "a" }), nested("SEQNEXT", stock, "idem", "b")]) {
     await contend([helper, helper], { shared: "SEQNEXT" });

@@ -466,6 +466,7 @@ class OutsideWrites(unittest.TestCase):
         ):
             self.contend(helper, helper, self.take, helper)
         self.contend(self.take, lambda: client.set(stock, 1), shared="DEL")
+        self.contend(self.take, lambda: None, self.take)  # such as the refresh of a cache
         self.contend(self.take, self.take, pessimistic=True)
         for helper in lambda: client.sequence(stock).next(key="a"), self.nested("SEQNEXT", stock, "idem", "b"):
             self.contend(helper, helper, shared="SEQNEXT")

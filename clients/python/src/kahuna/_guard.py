@@ -114,6 +114,7 @@ class Guard:
         self._start = 0
         self._writes: list[_Write] = []  # those of the attempt
         self._causes: set[_Name] = set()  # the names whose outside writes have caused a conflict
+        self._early: set[_Name] = set()  # the causes that preceded their first use; they last for one attempt
 
     @contextlib.contextmanager
     def attempt(self, start: int) -> Iterator[None]:
@@ -136,10 +137,14 @@ class Guard:
 
     async def find_cause(self, error: str, pessimistic: bool) -> None:
         """Note the name in the attempt's error, if an outside write of it has caused that error."""
+        self._causes -= self._early
+        self._early = set()
         for write in self._writes:
             for name in write.names - self._causes:
                 if name.is_named_by(error) and await self._invalidated(write, name, pessimistic):
                     self._causes.add(name)
+                    if not await self._uses(self.commands[: write.position], name):
+                        self._early.add(name)
 
     async def _invalidated(self, write: _Write, name: _Name, pessimistic: bool) -> bool:
         """Report whether a write has changed a name on which the attempt depends."""
