@@ -12,13 +12,13 @@ import inspect
 import os
 import socket
 import threading
-import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, Protocol, TypeVar, cast
 
 import redis
 import redis.asyncio
 
+from . import _clock
 from ._connection import AsyncConnection, Connection, Endpoint, ThreadConnection, wake_waiter
 from ._resolver import Resolver
 
@@ -140,13 +140,16 @@ class _ThreadEvent:
                 waiter.release()
 
     async def wait(self, timeout: float) -> bool:
-        deadline = time.monotonic() + min(timeout, _WAIT_MAX)
+        left = min(timeout, _WAIT_MAX)
+        deadline = _clock.now() + left
         waiter = threading.Lock()
         waiter.acquire()
         try:
             self._waiters[waiter] = True
-            while not self._set and (left := deadline - time.monotonic()) > 0:
+            while not self._set and left > 0:
                 waiter.acquire(timeout=min(left, _THREAD_WAKE_INTERVAL))
+                # The clock covers a paused process. Counting covers a clock that a program's tests have frozen.
+                left = min(left - _THREAD_WAKE_INTERVAL, deadline - _clock.now())
         finally:
             self._waiters.pop(waiter, False)
         return self._set
