@@ -275,13 +275,15 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// A timeout that has sufficed must not double, or a frozen node would leave no time for another.
-func TestOnlyAFailedRepetitionConfirmsSlowness(t *testing.T) {
-	for _, failed := range []bool{false, true} {
-		s := slowness{late: true}
-		s.record(batchPlan{timeout: time.Second, failures: 1}, 700*time.Millisecond, failed)
-		if s.confirmed() != failed {
-			t.Errorf("failed: %v; confirmed: %v", failed, s.confirmed())
+// A timeout that suffices must not double, or a frozen node would leave no time for another.
+func TestSlownessDoublesOnlyATimeoutThatIsTooShort(t *testing.T) {
+	p := NewPool(Options{Addrs: []string{"unused:1"}})
+	defer p.Close()
+	for replyTime, want := range map[time.Duration]bool{900 * time.Millisecond: false, 1100 * time.Millisecond: true} {
+		r := renewer{pool: p, slowness: slowness{late: true}}
+		r.slowness.record(batchPlan{timeout: time.Second, failures: 1}, &batchResult{replyTime: replyTime}, 1800*time.Millisecond)
+		if plan := r.plan([]*schedule{{}}); !plan.slow || plan.patient != want {
+			t.Errorf("after a reply in %v, the plan is %+v", replyTime, plan)
 		}
 	}
 }

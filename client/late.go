@@ -11,25 +11,28 @@ import (
 // renews like any other.
 
 // slowness is the evidence that the cluster is slow. Once it is confirmed, the renewer stays on the connection that has
-// replied late, with twice the timeout. One late reply is not enough: a node that has paused may fail next, and the
-// renewal then needs its time for another node.
+// replied late. It doubles the timeout unless the normal one has sufficed for the last reply. One late reply is not
+// enough: a node that has paused may fail next, and the renewal then needs its time for another node.
 type slowness struct {
 	late           bool // the server at addr has replied late
 	addr           int
-	slowRepetition bool // another connection has timed out too
+	slowRepetition bool // another connection was slow too
+	sufficed       bool // the last renewals succeeded within the normal timeout, without their precheck
 }
 
 func (s *slowness) confirmed() bool { return s.late && s.slowRepetition }
 
-// record notes how long an attempt took. The slowness ends with a fast success, or if twice the timeout was not enough.
-func (s *slowness) record(plan batchPlan, took time.Duration, failed bool) {
+// record notes how long an attempt took. The slowness ends with a fast success, or with a failure on that connection.
+func (s *slowness) record(plan batchPlan, result *batchResult, took time.Duration) {
+	failed := transientError(result.errs) != nil
+	s.sufficed = !failed && result.replyTime < plan.timeout
 	fast := took < plan.timeout/2
 	switch {
 	case fast && !failed:
 		*s = slowness{}
 	case failed && plan.slow:
 		s.late = false
-	case failed && !fast && plan.failures > 0:
+	case !fast && plan.failures > 0:
 		s.slowRepetition = true
 	}
 }

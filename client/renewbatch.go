@@ -9,16 +9,19 @@ import (
 // batchPlan says how one attempt at a batch is made.
 type batchPlan struct {
 	addr       int
-	timeout    time.Duration // doubled if unanswered or slow is set
+	timeout    time.Duration // doubled if unanswered or patient is set
 	failures   int
 	unanswered bool // the last attempt got no reply
 	fresh      bool // see wantsNewConnection
 	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
+	patient    bool // it is too slow for the normal timeout
 }
 
 // batchResult is the outcome of one attempt at a batch.
 type batchResult struct {
 	began time.Time
+	// replyTime is how long the renewals took after the precheck.
+	replyTime time.Duration
 	// dispatched is set if the server has received the renewals, so that one of their partitions may be at fault.
 	dispatched bool
 	errs       []error // for each renewal
@@ -34,7 +37,7 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
 	if r.slowness.confirmed() && !batch[0].check {
-		return batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true}
+		return batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true, patient: !r.slowness.sufficed}
 	}
 	return plan
 }
@@ -53,14 +56,16 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 		if c.conn != nil {
 			c.conn.onLate = r.lateHandler(batch, result.began)
 		}
+		sent := time.Now()
 		result.dispatched, result.errs = true, c.renewAll(ctx, renewals)
+		result.replyTime = time.Since(sent)
 		if c.conn != nil {
 			r.pool.pingers[c.next].noteReply()
 		}
 		return transientError(result.errs)
 	}
 	limit := plan.timeout
-	if plan.unanswered || plan.slow {
+	if plan.unanswered || plan.patient {
 		limit = min(2*plan.timeout, callTimeout)
 	}
 	var err error

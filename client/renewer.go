@@ -233,7 +233,7 @@ func (r *renewer) send(batch []*schedule) {
 	result := r.attempt(batch, plan)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.slowness.record(plan, r.pool.clock.now().Sub(result.began), transientError(result.errs) != nil)
+	r.slowness.record(plan, &result, r.pool.clock.now().Sub(result.began))
 	for i, s := range batch {
 		switch err := result.errs[i]; {
 		case s.ctx.Err() != nil:

@@ -221,6 +221,8 @@ export class Renewer {
   #slow;
   /** Whether another connection was slow too. */
   #slowRepetition = false;
+  /** Whether the last commands succeeded within the normal timeout, which then stays. */
+  #sufficed = false;
   /** When the alarm rings. */
   #planned = Infinity;
   #cancelAlarm = () => {};
@@ -327,7 +329,7 @@ export class Renewer {
       this.#slowRepetition = false;
     } else if (failed && request.slow) {
       this.#slow = undefined;
-    } else if (failed && repeats && !fast) {
+    } else if (repeats && !fast) {
       this.#slowRepetition = true;
     }
   }
@@ -366,7 +368,7 @@ export class Renewer {
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     const checks = batch[0] instanceof Check;
     const repeats = batch[0].failures > 0;
-    const limitMs = request.slow ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
+    const limitMs = request.slow && !this.#sufficed ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
       const dialogue = schedule.dialogue();
@@ -377,6 +379,7 @@ export class Renewer {
       const began = now();
       const replies = await request.attempt(commands, "idempotent", limitMs, signal, { urgent: true });
       const failed = replies.some(isTransient);
+      this.#sufficed = !failed && now() - request.sent < timeoutMs;
       this.#recordSpeed(request, now() - began < timeoutMs / 2, failed, repeats);
       if (!checks) void this.#readLate(request, steps.map(({ schedule }) => schedule));
       if (failed) request.failOver();

@@ -107,7 +107,7 @@ simulated("a late PING renews and ends nothing", async (client, server) => {
   assert(holds.every(({ signal }) => signal.aborted));
 });
 
-for (const [delayMs, timeoutMs] of [[1200, 2500], [1300, 5000]]) {
+for (const [delayMs, timeoutMs] of [[2400, 2500], [2600, 5000]]) {
   simulated(`after a late reply and one in ${delayMs} ms, the timeout is ${timeoutMs} ms`, async (client, server) => {
     await client.lease();
     for (server.delayMs of [3000, delayMs]) await sleep(9500);

@@ -26,7 +26,7 @@ from kahuna import _clock
 from kahuna._connection import Endpoint, OverdueError
 from kahuna._grid import on_grid
 from kahuna._renewer import _position
-from kahuna._runtime import AsyncRuntime, ThreadRuntime
+from kahuna._runtime import AsyncRuntime, ThreadRuntime, run_blocking
 from kahuna.aio import Client, Hold, Transaction
 
 AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
@@ -150,6 +150,14 @@ class LateReplies(unittest.TestCase):
         await client.close()
         await asyncio.sleep(10)
         self.assertFalse(any(connection.open for connection in server.connections))
+
+    def test_a_wait_ends_under_a_frozen_clock(self) -> None:
+        event = ThreadRuntime().event()
+        rescue = threading.Timer(30, event.set)
+        rescue.start()
+        self.addCleanup(rescue.cancel)
+        with mock.patch("time.monotonic", return_value=0), mock.patch("kahuna._clock.now", return_value=0):
+            self.assertFalse(run_blocking(event.wait(0.01)))
 
     def test_a_connection_discards_a_late_reply(self) -> None:
         def serve(listener: socket.socket, timed_out: threading.Event) -> None:
@@ -1473,7 +1481,7 @@ class Fleets(unittest.TestCase):
 
     @simulated
     async def test_the_timeout_stays_doubled_until_a_fast_reply(self, client: Client, server: Server) -> None:
-        for delay, timeout in ((1.2, 2.5), (1.3, 5)):
+        for delay, timeout in ((2.4, 2.5), (2.6, 5)):
             async with client.lease():
                 for server.delay in (3, delay):
                     await asyncio.sleep(9.5)

@@ -152,6 +152,7 @@ class Renewer:
         self._senders = 0  # the number that send parts
         self._slow: int | None = None  # the index of the server that has replied late
         self._slow_repetition = False  # whether another connection was slow too
+        self._sufficed = False  # whether the last commands succeeded within the normal timeout, which then stays
         self._planning = False
         self._planned = -math.inf  # when the planner wakes next
         self._wake = pool.runtime.event()
@@ -270,7 +271,7 @@ class Renewer:
             self._slow_repetition = False
         elif failed and request.slow:
             self._slow = None
-        elif failed and repeats and not fast:
+        elif repeats and not fast:
             self._slow_repetition = True
 
     async def _read_late(self, index: int, owed: list[Any], batch: list[Renewal], sent: float) -> None:
@@ -296,7 +297,7 @@ class Renewer:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
         request = self._request(batch)
         timeout = min(renewal.timeout for renewal in batch)
-        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow else timeout
+        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow and not self._sufficed else timeout
         repeats = batch[0].failures > 0
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
@@ -304,7 +305,9 @@ class Renewer:
             encoded = [[*map(encode, c.args), *request.supported(c.args[0], c.new_options)] for c in commands.values()]
             began = _clock.now()
             replies = await request.attempt(encoded, Effect.IDEMPOTENT, min(limit, timeout_max), urgent=True)
-            self._record_speed(request, _clock.now() - began < timeout / 2, any(map(is_transient, replies)), repeats)
+            failed = any(map(is_transient, replies))
+            self._sufficed = not failed and _clock.now() - request.sent < timeout
+            self._record_speed(request, _clock.now() - began < timeout / 2, failed, repeats)
             if request.owed is not None and not isinstance(batch[0], Check):
                 late = list(commands) if request.dispatched else []
                 self._pool.runtime.spawn(
