@@ -202,7 +202,7 @@ export class Check extends Schedule {
  *
  * If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
  * reading the overdue connection, where a late reply renews like any other. If a repetition was slow too,
- * it stays on that connection with twice the timeout, until an attempt is fast again or fails.
+ * it stays on that connection, if needed with twice the timeout, until an attempt is fast again or fails.
  */
 export class Renewer {
   #pool;

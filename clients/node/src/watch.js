@@ -29,7 +29,8 @@ export function startPosition(pool, signal) {
     signal?.throwIfAborted();
     let start = starts.get(pool);
     if (!start?.waiters) {
-      queueMicrotask(() => starts.delete(pool)); // runs before the request has its connection
+      // This runs before the request has its connection. Fake timers replace queueMicrotask, but not promises.
+      void Promise.resolve().then(() => starts.delete(pool));
       const controller = new AbortController();
       const reply = detached(() => new Request(pool, { signal: controller.signal }).run("read", ["TIMESTAMP"]));
       start = { reply, controller, waiters: 0 };

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { mock } from "node:test";
 import { now } from "../src/clock.js";
 import { UnavailableError } from "../src/index.js";
 import { errorReply, SILENCE, simulated, sleep } from "./simulation.js";
@@ -44,6 +45,23 @@ simulated("a watch does not start at a timestamp that was requested earlier", as
   server.on("TIMESTAMP", 9n);
   first(client, "b", {});
   await sleep(200);
+  assert.deepEqual(added(server), ["a@1", "b@9"]);
+});
+
+simulated("watches work under fake timers", async (client, server) => {
+  await client.get("opens a connection");
+  const { nextTick } = process; // The test runner needs it.
+  const fakeTick = (...args) => /watchconn/.test(new Error().stack) || nextTick(...args);
+  const fakes = [mock.method(process, "nextTick", fakeTick), mock.method(globalThis, "queueMicrotask", () => {})];
+  try {
+    first(client, "a", {});
+    await sleep(50);
+    server.on("TIMESTAMP", 9n);
+    first(client, "b", {});
+    await sleep(50);
+  } finally {
+    for (const fake of fakes) fake.mock.restore();
+  }
   assert.deepEqual(added(server), ["a@1", "b@9"]);
 });
 

@@ -137,7 +137,7 @@ class Renewer:
 
     If the cluster is only slow, a repetition adds to its work and times out too. So the renewer goes on
     reading the overdue connection, where a late reply renews like any other. If a repetition was slow too,
-    it stays on that connection with twice the timeout, until an attempt is fast again or fails.
+    it stays on that connection, if needed with twice the timeout, until an attempt is fast again or fails.
 
     One thread or task plans the batches and ends what is overdue. Senders exist only while there
     are batches. The planner waits for a server only if no thread can start for a sender.
