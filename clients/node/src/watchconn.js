@@ -12,8 +12,13 @@ const BATCH_MAX = 512;
 const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
-// The fake timers of a program's tests may replace process.nextTick later.
 const { nextTick } = process;
+
+/**
+ * Reports whether the program has replaced process.nextTick, as fake timers do. ioredis may then be unable to connect.
+ * @returns {boolean}
+ */
+export const isTickReplaced = () => process.nextTick !== nextTick;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
@@ -89,6 +94,7 @@ export class WatchConnection {
    * @returns {void}
    */
   #scheduleFlush() {
+    if (isTickReplaced()) return detached(() => this.#flush());
     if (!this.#flushScheduled) detached(() => nextTick(() => this.#flush()));
     this.#flushScheduled = true;
   }

@@ -6,7 +6,7 @@ import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS } from "./pool.js";
 import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
-import { WatchConnection } from "./watchconn.js";
+import { isTickReplaced, WatchConnection } from "./watchconn.js";
 
 /** How long the watches poll after a server has refused KWATCH. */
 const POLL_MS = 60_000;
@@ -60,7 +60,8 @@ export class WatchMux {
   nextPage(cursor, signal) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (now() < this.#pollUntil) return resolve(undefined);
+      // A watch that polls frees its connection with each page, so its consumer needs no second one.
+      if (now() < this.#pollUntil || isTickReplaced()) return resolve(undefined);
       const tag = this.#nextTag++;
       const unwatch = signal && onAbort(signal, () => this.#cancel(tag, signal.reason));
       /** @type {(settle: (outcome: any) => void) => (outcome: any) => void} */

@@ -48,11 +48,27 @@ simulated("a watch does not start at a timestamp that was requested earlier", as
   assert.deepEqual(added(server), ["a@1", "b@9"]);
 });
 
-simulated("watches work under fake timers", async (client, server) => {
+simulated("a watch and its consumer share one connection once nextTick is replaced", async (client, server) => {
+  const watch = client.watch("a", { since: 5n });
+  const next = watch.next();
+  await sleep(10);
+  const fake = mock.method(process, "nextTick");
+  try {
+    server.emit("a", 6n, page(6n));
+    await next;
+    await client.get("key");
+    server.on("KCHANGES", [7n, page(7n)]);
+    assert.equal((await watch.next()).value.timestamp, 7n);
+    await client.get("key");
+  } finally {
+    fake.mock.restore();
+  }
+  assert.equal(server.connections.size, 1);
+});
+
+simulated("watches get their own start while queueMicrotask is replaced", async (client, server) => {
   await client.get("opens a connection");
-  const { nextTick } = process; // The test runner needs it.
-  const fakeTick = (...args) => /watchconn/.test(new Error().stack) || nextTick(...args);
-  const fakes = [mock.method(process, "nextTick", fakeTick), mock.method(globalThis, "queueMicrotask", () => {})];
+  const fake = mock.method(globalThis, "queueMicrotask", () => {});
   try {
     first(client, "a", {});
     await sleep(50);
@@ -60,7 +76,7 @@ simulated("watches work under fake timers", async (client, server) => {
     first(client, "b", {});
     await sleep(50);
   } finally {
-    for (const fake of fakes) fake.mock.restore();
+    fake.mock.restore();
   }
   assert.deepEqual(added(server), ["a@1", "b@9"]);
 });
