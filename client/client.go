@@ -69,6 +69,8 @@ type Client struct {
 	resolvers []*resolver // one for each address
 	next      int         // the address to try first
 	conn      *conn
+	// untried is the number of addresses for which the last connect had no time.
+	untried int
 	// keepOverdue, if it is not nil, takes over a connection whose replies are late. Otherwise the Client closes it.
 	keepOverdue func(addr int, c *conn)
 }
@@ -174,11 +176,17 @@ func (c *Client) targets() (n int) {
 	return n
 }
 
-// connect tries each address once.
-func (c *Client) connect(ctx context.Context) error {
+// connect tries each address once, with an equal share of the time of ctx.
+func (c *Client) connect(ctx context.Context) error { return c.connectWith(ctx, equalShare) }
+
+func equalShare(rest time.Duration, addrs int) time.Duration { return rest / time.Duration(addrs) }
+
+// connectWith tries each address once, until ctx ends. shareOf divides the rest of that time among the untried addresses.
+func (c *Client) connectWith(ctx context.Context, shareOf func(rest time.Duration, addrs int) time.Duration) error {
 	if c.conn != nil {
 		return nil
 	}
+	c.untried = 0
 	for _, r := range c.resolvers {
 		r.prefetch()
 	}
@@ -186,7 +194,7 @@ func (c *Client) connect(ctx context.Context) error {
 	for left := len(c.o.Addrs); left > 0; left-- {
 		var share time.Duration
 		if deadline, ok := ctx.Deadline(); ok {
-			share = time.Until(deadline) / time.Duration(left)
+			share = shareOf(time.Until(deadline), left)
 		}
 		err := once(ctx, share, c.dial)
 		if err == nil || refused(err) {
@@ -194,7 +202,8 @@ func (c *Client) connect(ctx context.Context) error {
 		}
 		failed = append(failed, err)
 		c.leave()
-		if ctx.Err() != nil {
+		if endOf(ctx) != nil {
+			c.untried = left - 1
 			break
 		}
 	}

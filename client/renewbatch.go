@@ -69,15 +69,34 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 		limit = min(2*plan.timeout, callTimeout)
 	}
 	var err error
-	if batch[0].check {
+	switch o := r.pool.o; {
+	case batch[0].check:
 		err = r.pool.onceApart(plan.addr, limit, plan.failures, exchange)
-	} else {
+	case o.Spread && o.TLS != nil:
+		err = r.pool.onceReserved(plan.addr, 0, plan.fresh, afterHandshake(plan.timeout, limit, exchange))
+	default:
 		err = r.pool.onceReserved(plan.addr, limit, plan.fresh, exchange)
 	}
 	if !result.dispatched {
 		result.errs = slices.Repeat([]error{err}, len(batch))
 	}
 	return result
+}
+
+// afterHandshake returns an attempt that connects within a timeout, and then has the whole limit for an exchange.
+//
+// When a fleet reconnects, a TLS handshake can take longer than one address's share of the timeout, or leave too little of
+// it for the reply. If the clients gave up there, their repeated handshakes would keep the servers that slow until the leases
+// expire. In return, a frozen server costs one attempt, as it does without TLS.
+func afterHandshake(timeout, limit time.Duration, exchange func(context.Context, *Client) error) func(context.Context, *Client) error {
+	undivided := func(rest time.Duration, _ int) time.Duration { return rest }
+	return func(ctx context.Context, c *Client) error {
+		err := once(ctx, min(timeout, c.o.DialTimeout), func(ctx context.Context) error { return c.connectWith(ctx, undivided) })
+		if err != nil {
+			return err
+		}
+		return once(ctx, limit, func(ctx context.Context) error { return exchange(ctx, c) })
+	}
 }
 
 // transientError returns the first error that another attempt may avoid, or nil.

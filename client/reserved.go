@@ -190,7 +190,7 @@ func (p *Pool) useReserved(ctx context.Context, c *Client, fresh bool, do func(c
 			if fresh {
 				c.Close()
 			}
-		case c.conn == nil && Unchanged(err):
+		case c.conn == nil && Unchanged(err) && c.untried == 0:
 			// No server accepts a new connection, and the grant may have come from another address.
 			c.next = p.nextReserved(c.next)
 		}
