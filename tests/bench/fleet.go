@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -18,6 +19,10 @@ import (
 // startsPerTTL is the most instances that start within one TTL. The starts take whole TTLs, so that the periodic
 // requests of the instances are spread evenly.
 const startsPerTTL = 1500
+
+// fleetGCPercent makes this process collect its garbage rarely. A collection delays all instances together for up to a
+// second, which the processes of a real fleet would not see.
+const fleetGCPercent = 500
 
 // fleetRun is a stage of the part "fleet", which has one system and one cell.
 type fleetRun struct {
@@ -34,6 +39,7 @@ type fleetRun struct {
 
 // runFleet is runStage for the part "fleet".
 func (b *bench) runFleet(ctx context.Context, s stage) []*report.Report {
+	defer debug.SetGCPercent(debug.SetGCPercent(fleetGCPercent))
 	r := b.newStageRun(s)
 	defer r.stop()
 	out := r.start(ctx, &r.groups[0])

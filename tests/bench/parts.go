@@ -18,6 +18,8 @@ type stage struct {
 	rounds  int
 	measure time.Duration // measured time of a cell in one round
 	idle    bool          // measure the idle servers first
+	// lowPriority is system.System.LowPriority for all its systems.
+	lowPriority bool
 }
 
 // group is a set of systems that have the same setup and run the same workloads. It becomes one
@@ -183,7 +185,7 @@ func (o *options) fleetStages() (stages []stage) {
 	add := func(id string, systems ...string) {
 		for _, name := range o.included(systems...) {
 			g := group{report.Fleet, setup, []string{name}, o.matching([]workload.Workload{{ID: id, Clients: o.instances}})}
-			stages = append(stages, stage{rounds: 3, measure: fleet.TTL, groups: []group{g}})
+			stages = append(stages, stage{rounds: 3, measure: fleet.TTL, groups: []group{g}, lowPriority: id != report.FleetIdle})
 		}
 	}
 	add(report.FleetIdle, system.Kahuna, system.Baseline, system.Etcd, system.ZooKeeper)

@@ -164,6 +164,7 @@ func (r *stageRun) servers(ctx context.Context, key serversKey) (*system.Instanc
 	s.Name, s.Nodes, s.Partitions = key.name, key.setup.Nodes*max(1, key.setup.Clusters), key.setup.Partitions
 	s.Clusters, s.OneCore = key.setup.Clusters, key.oneCore
 	s.NoSplits, s.RoundTrip = !key.setup.Splits, key.setup.RoundTrip
+	s.LowPriority = r.lowPriority
 	s.MemoryBytes = key.setup.MemoryBytes
 	s.SyncDelay = key.setup.SyncDelay
 	s.CappedDisks = key.setup.CappedDisks

@@ -21,8 +21,10 @@ type System struct {
 	Nodes   int    // 0 and 1: one
 	// Clusters divides the nodes of Kahuna into this many independent clusters of consecutive nodes. 0 means one.
 	Clusters int
-	// OneCore gives each node one core's worth of threads and a lower priority than the clients. Requests then
-	// queue at the nodes, as they do if the clients have machines of their own.
+	// LowPriority gives the nodes a lower priority than the clients. Requests then queue at the nodes, as they do if the
+	// clients have machines of their own.
+	LowPriority bool
+	// OneCore gives each node one core's worth of threads. It implies LowPriority.
 	OneCore bool
 	// Partitions is the initial number of partitions of a Kahuna cluster. 0 leaves the number to the server.
 	Partitions int
@@ -75,11 +77,13 @@ func proxyAddr(addr string) string {
 // command returns the command that starts node n.
 func (s System) command(dir string, nodes [][]string, n int) *exec.Cmd {
 	args := s.args(s, dir, nodes, n)
-	if !s.OneCore {
+	if !s.LowPriority && !s.OneCore {
 		return exec.Command(s.Program, args...)
 	}
 	cmd := exec.Command("nice", append([]string{"-n", "5", s.Program}, args...)...)
-	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
+	if s.OneCore {
+		cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
+	}
 	return cmd
 }
 
