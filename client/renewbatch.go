@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"time"
 )
@@ -12,6 +14,7 @@ type batchPlan struct {
 	timeout    time.Duration // doubled if unanswered or patient is set
 	failures   int
 	unanswered bool // the last attempt got no reply
+	overdue    bool // it waited for that reply until its timeout
 	fresh      bool // see wantsNewConnection
 	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
 	patient    bool // it is too slow for the normal timeout
@@ -34,6 +37,7 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 	for _, s := range batch {
 		plan.timeout = min(plan.timeout, s.timeout())
 		plan.unanswered = plan.unanswered || broken(s.err)
+		plan.overdue = plan.overdue || broken(s.err) && errors.Is(s.err, os.ErrDeadlineExceeded)
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
 	if r.slowness.confirmed() && !batch[0].check {
@@ -72,7 +76,7 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 	switch o := r.pool.o; {
 	case batch[0].check:
 		err = r.pool.onceApart(plan.addr, limit, plan.failures, exchange)
-	case o.Spread && o.TLS != nil:
+	case o.Spread && o.TLS != nil && !plan.overdue:
 		err = r.pool.onceReserved(plan.addr, 0, plan.fresh, afterHandshake(plan.timeout, limit, exchange))
 	default:
 		err = r.pool.onceReserved(plan.addr, limit, plan.fresh, exchange)
@@ -87,7 +91,8 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 //
 // When a fleet reconnects, a TLS handshake can take longer than one address's share of the timeout, or leave too little of
 // it for the reply. If the clients gave up there, their repeated handshakes would keep the servers that slow until the leases
-// expire. In return, a frozen server costs one attempt, as it does without TLS.
+// expire. In return, a frozen server costs one attempt. That is too much after an overdue reply, because the grace period of
+// a job can begin after two attempts.
 func afterHandshake(timeout, limit time.Duration, exchange func(context.Context, *Client) error) func(context.Context, *Client) error {
 	undivided := func(rest time.Duration, _ int) time.Duration { return rest }
 	return func(ctx context.Context, c *Client) error {
