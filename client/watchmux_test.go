@@ -258,3 +258,16 @@ func TestOnlyWatchesThatBeginTogetherShareAStart(t *testing.T) {
 		}
 	})
 }
+
+func TestWatchYieldsTheErrorOfAnEndedContext(t *testing.T) {
+	pooled(t, func(t *testing.T, _ *fake, p *Pool) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(errEnough)
+		var last error
+		for _, last = range p.Watch(ctx, "k", 0) {
+		}
+		if last != context.Canceled {
+			t.Errorf("the watch ended with %v", last)
+		}
+	})
+}

@@ -34,6 +34,9 @@ type watchStart struct {
 // page or a silent server, and miss the writes of that time. If the server refuses the query of the first watch, the
 // others stay at position 0, and their first request for a page finds the present.
 func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	start, first := w.join(ctx, cursor)
 	defer w.leave(start)
 	select {
