@@ -6,7 +6,7 @@ import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS } from "./pool.js";
 import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
-import { isTickReplaced, WatchConnection } from "./watchconn.js";
+import { WatchConnection } from "./watchconn.js";
 
 /** How long the watches poll after a server has refused KWATCH. */
 const POLL_MS = 60_000;
@@ -60,8 +60,7 @@ export class WatchMux {
   nextPage(cursor, signal) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      // A watch that polls frees its connection with each page, so its consumer needs no second one.
-      if (now() < this.#pollUntil || isTickReplaced()) return resolve(undefined);
+      if (now() < this.#pollUntil) return resolve(undefined);
       const tag = this.#nextTag++;
       const unwatch = signal && onAbort(signal, () => this.#cancel(tag, signal.reason));
       /** @type {(settle: (outcome: any) => void) => (outcome: any) => void} */
@@ -119,6 +118,8 @@ export class WatchMux {
       if (!failure || this.#connection?.settled) pause = PAUSE_FIRST_MS;
       this.#connection = undefined;
       this.#fresh = request.fresh;
+      // The pool has the connection again, so one of the polls takes it, and closes it when it is aborted.
+      if (now() < this.#pollUntil) this.requests.forEach(({ resolve }) => resolve(undefined));
       if (!failure) continue;
       if (!isTransient(failure)) {
         this.requests.forEach(({ reject }) => reject(failure));
@@ -150,7 +151,6 @@ export class WatchMux {
       if (isReply(replies[0])) {
         if (isTransient(classify(server.address, replies[0], true))) throw replies[0];
         this.#pollUntil = now() + POLL_MS;
-        this.requests.forEach(({ resolve }) => resolve(undefined));
         return;
       }
       connection.hasWatchSet = true;

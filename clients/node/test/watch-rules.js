@@ -48,22 +48,15 @@ simulated("a watch does not start at a timestamp that was requested earlier", as
   assert.deepEqual(added(server), ["a@1", "b@9"]);
 });
 
-simulated("a watch and its consumer share one connection once nextTick is replaced", async (client, server) => {
-  const watch = client.watch("a", { since: 5n });
-  const next = watch.next();
+simulated("an aborted watch leaves no connection to a server without KWATCH", async (client, server) => {
+  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"));
+  allowPolling(server, "a", 8n);
+  const controller = new AbortController();
+  first(client, "a", { signal: controller.signal });
+  await sleep(100);
+  controller.abort();
   await sleep(10);
-  const fake = mock.method(process, "nextTick");
-  try {
-    server.emit("a", 6n, page(6n));
-    await next;
-    await client.get("key");
-    server.on("KCHANGES", [7n, page(7n)]);
-    assert.equal((await watch.next()).value.timestamp, 7n);
-    await client.get("key");
-  } finally {
-    fake.mock.restore();
-  }
-  assert.equal(server.connections.size, 1);
+  assert.equal(open(server).length, 0);
 });
 
 simulated("watches get their own start while queueMicrotask is replaced", async (client, server) => {
