@@ -1,4 +1,5 @@
 import { createConnection, isIP } from "node:net";
+import { setImmediate, setTimeout as setRealTimeout } from "node:timers";
 import { connect as connectTls } from "node:tls";
 import { AbstractConnector, Redis } from "ioredis";
 import { now } from "./clock.js";
@@ -34,6 +35,11 @@ const FIXED_OPTIONS = {
 /** The options of ioredis that have no default, and that its instances therefore do not list. */
 const OPTIONS_WITHOUT_DEFAULT = `Connector blockingTimeout commandQueue monitor offlineQueue path preferredSlaves scripts
   sentinelCommandTimeout sentinelPassword sentinelTLS sentinelUsername showFriendlyErrorStack tls`.split(/\s+/);
+
+const { nextTick } = process;
+
+/** @returns {boolean} whether the program has replaced process.nextTick, as fake timers do */
+export const isTickReplaced = () => process.nextTick !== nextTick;
 
 /**
  * @param {any} reply a reply, or the error of a call
@@ -146,7 +152,8 @@ export class Connection {
    */
   constructor({ password, ...settings }, resolver) {
     this.#getPassword = typeof password === "function" ? password : undefined;
-    const Connector = resolver ? connectorFor(() => this.#openSocket(resolver)) : settings.Connector;
+    let Connector = resolver ? connectorFor(() => this.#openSocket(resolver)) : settings.Connector;
+    if (isTickReplaced() && !settings.sentinels) Connector ??= connectorFor(() => this.#openDirectSocket());
     // The default name tells the server that this client never resends a write after a timeout. ioredis must not send it,
     // because it would wait for the reply.
     this.#libraryName = settings.disableClientInfo ? undefined : `ioredis(${settings.clientInfoTag || "kahuna"})`;
@@ -176,6 +183,25 @@ export class Connection {
     });
   }
 
+  /**
+   * Connects to an IP address or a path. The connector of ioredis would first wait for process.nextTick.
+   * @returns {import("node:net").Socket}
+   */
+  #openDirectSocket() {
+    const { host, port = 6379, path, tls } = this.#redis.options;
+    const target = path ? { path } : { host, port };
+    return tls ? connectTls({ ...target, ...(typeof tls === "object" ? tls : {}) }) : createConnection(target);
+  }
+
+  /**
+   * Waits until ioredis has connected or failed, without its events, which depend on process.nextTick.
+   * @returns {Promise<void>}
+   */
+  async #pollStatus() {
+    while (!this.#failure && this.#redis.status.startsWith("connect")) await new Promise((resolve) => setRealTimeout(resolve, 1));
+    if (this.#failure) throw this.#failure;
+  }
+
   /** @returns {Promise<void>} */
   async #connect() {
     if (this.#getPassword) {
@@ -189,7 +215,8 @@ export class Connection {
       if (this.#failure) throw this.#failure;
       this.#redis.options.password = password;
     }
-    await this.#redis.connect();
+    const connecting = this.#redis.connect();
+    await (isTickReplaced() ? Promise.race([connecting, this.#pollStatus()]) : connecting);
     this.#redis.stream.on("data", () => (this.received = now()));
   }
 

@@ -2,7 +2,7 @@
 
 import { detached } from "./caller.js";
 import { now } from "./clock.js";
-import { errorReply, isReply, OverdueError } from "./connection.js";
+import { errorReply, isReply, isTickReplaced, OverdueError } from "./connection.js";
 import { onGrid } from "./grid.js";
 import { onAbort, onTimeout } from "./lifetime.js";
 import { classify, isTransient, SLICE_MS, WATCH_SLACK_MAX_MS, WATCH_SLACK_MS } from "./request.js";
@@ -12,13 +12,6 @@ const BATCH_MAX = 512;
 const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
-const { nextTick } = process;
-
-/**
- * Reports whether the program has replaced process.nextTick, as fake timers do. ioredis may then be unable to connect.
- * @returns {boolean}
- */
-export const isTickReplaced = () => process.nextTick !== nextTick;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
@@ -95,7 +88,7 @@ export class WatchConnection {
    */
   #scheduleFlush() {
     if (isTickReplaced()) return detached(() => this.#flush());
-    if (!this.#flushScheduled) detached(() => nextTick(() => this.#flush()));
+    if (!this.#flushScheduled) detached(() => process.nextTick(() => this.#flush()));
     this.#flushScheduled = true;
   }
 

@@ -273,6 +273,25 @@ test("waiting watches keep the process alive until they are aborted", () => {
   assert.equal(String(output), "TimeoutError\nTimeoutError\n");
 });
 
+test("the client connects and watches under fake timers", () => {
+  const name = randomUUID();
+  const program = `
+    const client = new (require("kahuna-client").Client)("${ADDR}", { timeoutMs: ${PATIENCE_MS} });
+    const { nextTick } = process;
+    // As in Jest's sandbox, the modules of Node.js keep the real function.
+    process.nextTick = (...args) => /\\bnode:/.test(new Error().stack.split("\\n")[2]) && nextTick(...args);
+    client.timestamp().then(async (since) => {
+      const watch = client.watch("${name}", { since });
+      for (const value of "abc") {
+        await client.set("${name}", value);
+        console.log((await watch.next()).value.changes[0].value);
+      }
+      process.exit();
+    });`;
+  const output = execFileSync(process.execPath, ["--input-type=commonjs", "-e", program], { timeout: PATIENCE_MS });
+  assert.equal(String(output), "a\nb\nc\n");
+});
+
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });
