@@ -1,5 +1,5 @@
 import { createConnection, isIP } from "node:net";
-import { setImmediate, setTimeout as setRealTimeout } from "node:timers";
+import { setTimeout as setRealTimeout } from "node:timers";
 import { connect as connectTls } from "node:tls";
 import { AbstractConnector, Redis } from "ioredis";
 import { now } from "./clock.js";
@@ -173,7 +173,10 @@ export class Connection {
     const { host, port = 6379, tls } = this.#redis.options;
     const addresses = resolver.addresses.map((address) => ({ address, family: isIP(address) }));
     /** @type {import("node:net").LookupFunction} */
-    const lookup = (_, { all }, done) => setImmediate(() => (all ? done(null, addresses) : done(null, addresses[0].address, addresses[0].family)));
+    const lookup = (_, { all }, done) => {
+      // Fake timers replace setImmediate, but not promises.
+      void Promise.resolve().then(() => (all ? done(null, addresses) : done(null, addresses[0].address, addresses[0].family)));
+    };
     const tlsOptions = typeof tls === "object" ? tls : {}; // ioredis has replaced the name of a profile with its options.
     const socket = tls ? connectTls({ host, port, lookup, ...tlsOptions }) : createConnection({ host, port, lookup });
     this.peer = addresses[0].address;

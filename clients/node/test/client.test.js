@@ -292,6 +292,15 @@ test("the client connects and watches under fake timers", () => {
   assert.equal(String(output), "a\nb\nc\n");
 });
 
+test("a host name needs no setImmediate", () => {
+  const program = `
+    globalThis.setImmediate = require("node:timers").setImmediate = () => {};
+    const client = new (require("kahuna-client").Client)("localhost:${ADDR.split(":")[1]}", { timeoutMs: ${PATIENCE_MS} });
+    client.timestamp().then((timestamp) => console.log(typeof timestamp)).then(() => process.exit());`;
+  const output = execFileSync(process.execPath, ["--input-type=commonjs", "-e", program], { timeout: PATIENCE_MS });
+  assert.equal(String(output), "bigint\n");
+});
+
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });
