@@ -180,6 +180,7 @@ export class Connection {
     const tlsOptions = typeof tls === "object" ? tls : {}; // ioredis has replaced the name of a profile with its options.
     const socket = tls ? connectTls({ host, port, lookup, ...tlsOptions }) : createConnection({ host, port, lookup });
     this.peer = addresses[0].address;
+    socket.once("error", (error) => this.close(error)); // ioredis reports only a close if the socket fails at once.
     return socket.once("connect", () => {
       if (socket.remoteAddress !== this.peer) resolver.demote(this.peer);
       this.peer = socket.remoteAddress;

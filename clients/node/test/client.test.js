@@ -301,6 +301,20 @@ test("a host name needs no setImmediate", () => {
   assert.equal(String(output), "bigint\n");
 });
 
+test("a connection to a host name reports an immediate error", () => {
+  const program = `
+    const client = new (require("kahuna-client").Client)("localhost:${ADDR.split(":")[1]}", { timeoutMs: 1 });
+    require("node:dns").lookup = (name, options, done) => done(null, [{ address: "127.0.0.1" }]);
+    console.log("opens the output");
+    try {
+      for (;;) require("node:fs").openSync("/dev/null");
+    } catch {
+      client.timestamp().catch((error) => console.log(error.message));
+    }`;
+  const limited = ["-c", 'ulimit -n 256 && exec "$@"', "sh", process.execPath, "--input-type=commonjs", "-e", program];
+  assert.match(String(execFileSync("sh", limited, { timeout: PATIENCE_MS })), /connect EMFILE/);
+});
+
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });
