@@ -126,6 +126,12 @@ class FakeConnection:
         self.events = []
         return events
 
+    def open_wakeup(self) -> bool:
+        return True
+
+    def close_wakeup(self) -> None:
+        pass
+
     def wake(self) -> None:
         self._woken.set()
 

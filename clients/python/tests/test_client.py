@@ -26,6 +26,7 @@ import redis
 import redis.asyncio
 
 import kahuna
+from kahuna import _connection
 from kahuna._connection import Endpoint, ThreadConnection
 from kahuna._runtime import run_blocking
 
@@ -593,6 +594,27 @@ class Watches(unittest.TestCase):
         wanted = {f"name={self.name}", f"kwatch={count}"}
         until(lambda: any(wanted <= set(line.split()) for line in operator("CLIENT", "LIST").decode().splitlines()))
 
+    def test_a_watch_polls_on_the_same_connection_without_spare_descriptors(self) -> None:
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        for lack in (
+            mock.patch("socket.socketpair", side_effect=OSError),
+            mock.patch.object(_connection, "_WAKEUPS_MAX", 0),
+        ):
+            name = uuid.uuid4().hex
+            with lack, kahuna.Client(ADDR, timeout=PATIENCE, client_name=name) as client:
+                self.assertEqual(next(client.watch(self.name, since=since)).changes[0].text, "1")
+                (line,) = [line for line in operator("CLIENT", "LIST").decode().splitlines() if name in line]
+                self.assertIn("cmd=kchanges", line)
+
+    def test_an_idle_connection_keeps_no_wakeup(self) -> None:
+        commit = self.threads.submit(next, self.client.watch(self.name))
+        self.await_watches(1)
+        self.assertTrue(_connection._wakeable)
+        self.client.set(self.name, 1)
+        commit.result(PATIENCE)
+        until(lambda: not _connection._wakeable)
+
     def test_threads_get_every_commit_over_tls(self) -> None:
         def follow() -> list[int]:
             watch = client.watch(self.name, since=since)
@@ -679,6 +701,7 @@ class Watches(unittest.TestCase):
         connection = self.enterContext(contextlib.closing(ThreadConnection(endpoint, None, PATIENCE)))
         for _ in range(2):
             run_blocking(connection.call([[b"PING"]], PATIENCE, []))
+        self.assertTrue(connection.open_wakeup())
         connection.send([[b"ECHO"], [b"EXISTS", large]])
         replies = []
         while len(replies) < 2:

@@ -8,6 +8,7 @@ import select
 import socket
 import ssl
 import urllib.parse
+import weakref
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any, Protocol
 
@@ -22,6 +23,8 @@ Commands = Sequence[Sequence[bytes]]
 TOO_MANY_CLIENTS = "max number of clients reached"
 # The socket timeout applies to each write, so a large value is sent in parts of this size.
 _CHUNK_BYTES = 64 << 10
+# Each wake-up needs two descriptors, so a process with hundreds of clients cannot give one to each.
+_WAKEUPS_MAX = 16
 # redis-py removes the first word from the errors that it has a class for.
 _PREFIXES = {
     "TryAgainError": "TRYAGAIN ",
@@ -97,6 +100,12 @@ class Connection(Protocol):
 
     async def receive(self, timeout: float) -> list[Any]:
         """Return the next replies to send. It returns none after the timeout or wake, and may do so earlier."""
+
+    def open_wakeup(self) -> bool:
+        """Prepare for receive and wake. Return False if the process has no descriptors to spare."""
+
+    def close_wakeup(self) -> None:
+        """Free what open_wakeup has taken."""
 
     def wake(self) -> None:
         """Make receive return. Any thread may call it, but not during or after close."""
@@ -312,6 +321,9 @@ def _pack(connection: Any, commands: Commands) -> bytes:
     return b"".join(part for args in commands for part in connection.pack_command(*args))
 
 
+_wakeable: "weakref.WeakSet[ThreadConnection]" = weakref.WeakSet()
+
+
 class ThreadConnection:
     received = float("-inf")  # a call reads to its end any reply that has begun
 
@@ -365,13 +377,25 @@ class ThreadConnection:
     def can_resume(self) -> bool:
         return _await_readable(self._socket, 0)
 
+    def open_wakeup(self) -> bool:
+        if len(_wakeable) >= _WAKEUPS_MAX:
+            return False
+        _wakeable.add(self)
+        try:
+            self._wakeup = socket.socketpair()
+        except OSError:
+            self.close_wakeup()
+            return False
+        for end in self._wakeup:
+            end.setblocking(False)
+        return True
+
+    def close_wakeup(self) -> None:
+        _wakeable.discard(self)
+        for end in self._wakeup:
+            end.close()
+
     def send(self, commands: Commands) -> None:
-        if not self._wakeup:
-            with _converting_errors():
-                pair = socket.socketpair()
-            for end in pair:
-                end.setblocking(False)
-            self._wakeup = pair
         self._output += _pack(self._connection, commands)
 
     async def receive(self, timeout: float) -> list[Any]:
@@ -434,8 +458,7 @@ class ThreadConnection:
         self._interrupted = True
         # In a forked child, redis-py closes the descriptor and leaves the parent's socket open.
         self._connection.disconnect()
-        for end in self._wakeup:
-            end.close()
+        self.close_wakeup()
 
 
 def _await_readable(sock: Any, timeout: float) -> bool:
@@ -566,6 +589,12 @@ class AsyncConnection:
         replies = self._arrived
         self._arrived = []
         return replies
+
+    def open_wakeup(self) -> bool:
+        return True
+
+    def close_wakeup(self) -> None:
+        pass
 
     def wake(self) -> None:
         if self._receiver is not None:

@@ -33,7 +33,7 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-_POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH
+_POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _OPEN = (b"KWATCH", b"OPEN")
 
 
@@ -150,6 +150,8 @@ class Multiplexer(Request):
             self.reached = False
             self._began = _clock.now()
             (reply,) = await self.attempt([_OPEN], Effect.READ, self._connect_timeout())
+            if self.poll_until > -math.inf:  # the pool has the link again, so the first poll needs no other
+                self._finish_all(MustPollError())
             if not isinstance(reply, KahunaError):
                 continue
             if not is_transient(reply):
@@ -195,14 +197,13 @@ class Multiplexer(Request):
     ) -> None:
         """Serve the requests on one link. The attempt succeeds once there are none."""
         link.has_watch_set = link.has_watch_set or await self._open(link.connection)
-        if link.has_watch_set:
+        if link.has_watch_set and link.connection.open_wakeup():
             await self._carry(link)
         else:
             with self._mutex:
                 self.poll_until = _clock.now() + _POLL_TIME
                 for request in self.requests.values():
                     request.cursor.reached = True
-                self._finish_all(MustPollError())
         replies.append(None)
 
     async def _open(self, connection: Connection) -> bool:
@@ -232,6 +233,7 @@ class Multiplexer(Request):
         finally:
             with self._mutex:
                 self._connection = None
+            link.connection.close_wakeup()
 
     async def _await_replies(self, connection: Connection) -> list[Any]:
         """Return the next replies, and send the batches that become due meanwhile."""
