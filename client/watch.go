@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"os"
 	"time"
 )
 
@@ -109,10 +110,22 @@ func (p *Pool) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error
 		}
 		_, unreachable := errors.AsType[*UnreachableError](err)
 		retries := (Unchanged(err) || Uncertain(err)) && (cursor.started || !unreachable)
-		if !retries || !sleep(ctx, jittered(pause)) {
+		if !retries || p.open.Err() != nil || !sleep(ctx, jittered(pause)) {
 			return entries, interrupted(ctx, err)
 		}
 	}
+}
+
+// unanswered returns the error of a shared request that the end of ctx has interrupted. It has the same kind as that of
+// a request on its own connection.
+func (p *Pool) unanswered(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if cause == context.DeadlineExceeded {
+		cause = os.ErrDeadlineExceeded
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return &BrokenError{p.o.Addrs[p.next], cause}
 }
 
 // pollPage is nextPage with KCHANGES, which every server has. It blocks for at most one slice.

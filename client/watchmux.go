@@ -42,6 +42,7 @@ func (f *feedCursor) advance(position int64) { f.position, f.started = position,
 
 // pageRequest is the wait of one watch for its next page. The watchMux owns it while it is among its requests.
 type pageRequest struct {
+	ctx     context.Context // of the watch
 	cursor  *feedCursor
 	done    chan struct{} // closed when the fields below are set
 	entries []Reply
@@ -69,10 +70,10 @@ func newWatchMux(p *Pool) *watchMux {
 
 // nextPage returns the next changes of a cursor, which it advances even if it fails.
 func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error) {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), context.Cause(m.pool.open)); err != nil {
 		return nil, err
 	}
-	r := &pageRequest{cursor: cursor, done: make(chan struct{})}
+	r := &pageRequest{ctx: ctx, cursor: cursor, done: make(chan struct{})}
 	tag, err := m.add(r)
 	if err != nil {
 		return nil, err
@@ -80,7 +81,10 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-		m.cancel(tag, interrupted(ctx, context.Cause(ctx)))
+		m.cancel(ctx, tag)
+	}
+	if r.err == ErrClosed {
+		return nil, m.pool.unanswered(m.pool.open)
 	}
 	return r.entries, r.err
 }
@@ -104,12 +108,13 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	return tag, nil
 }
 
-// cancel ends a request, unless it has just ended.
-func (m *watchMux) cancel(tag string, cause error) {
+// cancel ends a request whose ctx has ended, unless the request has just ended too.
+func (m *watchMux) cancel(ctx context.Context, tag string) {
+	cause := m.pool.unanswered(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.failure != nil {
-		cause = fmt.Errorf("%w: %w", cause, m.failure)
+		cause = fmt.Errorf("%w: %w", context.Cause(ctx), m.failure)
 	}
 	m.finish(tag, nil, cause)
 	if m.conn != nil {
@@ -167,6 +172,8 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 
 // open connects to a server, and gives the connection a watch set.
 func (m *watchMux) open(ctx context.Context, c *Client) error {
+	ctx, cancel := within(m.values(), ctx)
+	defer cancel()
 	if err := m.pool.probe(ctx, c); err != nil || c.conn.hasWatchSet {
 		return err
 	}
@@ -178,6 +185,16 @@ func (m *watchMux) open(ctx context.Context, c *Client) error {
 		c.conn.hasWatchSet = true
 	}
 	return err
+}
+
+// values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need.
+func (m *watchMux) values() context.Context {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, r := range m.requests {
+		return context.WithoutCancel(r.ctx)
+	}
+	return context.Background()
 }
 
 // noteFailure ends the requests that have searched for a first server long enough, and reports whether any remain.

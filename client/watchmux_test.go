@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -269,5 +270,33 @@ func TestWatchYieldsTheErrorOfAnEndedContext(t *testing.T) {
 		if last != context.Canceled {
 			t.Errorf("the watch ended with %v", last)
 		}
+	})
+}
+
+func TestInterruptedWatchIsUncertain(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		closed, _ := f.first()
+		err := <-f.watch(seconds(f.t, 1), "y", 10)
+		if !Uncertain(err) || !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, os.ErrDeadlineExceeded) {
+			f.t.Errorf("at its deadline, the watch ended with %v", err)
+		}
+		f.pool.Close()
+		if err := <-closed; !Uncertain(err) || !errors.Is(err, ErrClosed) {
+			f.t.Errorf("in a closed pool, the watch ended with %v", err)
+		}
+	})
+}
+
+func TestWatchConnectsWithTheValuesOfItsContext(t *testing.T) {
+	type key struct{}
+	withFeedServers(t, func(f *feedServers) {
+		f.pool.o.GetPassword = func(ctx context.Context) (string, error) {
+			if ctx.Value(key{}) == nil {
+				return "", errors.New("the context has no credentials")
+			}
+			return "secret", nil
+		}
+		f.watch(context.WithValue(f.t.Context(), key{}, true), "x", 10)
+		f.want("a KWATCH OPEN")
 	})
 }

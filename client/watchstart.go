@@ -43,7 +43,7 @@ func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error
 	case <-start.done:
 	case <-ctx.Done():
 		if ctx.Err() == context.Canceled {
-			return interrupted(ctx, context.Cause(ctx))
+			return interrupted(ctx, w.pool.unanswered(ctx))
 		}
 		<-start.done // It has the same deadline, and its error names the cause.
 	}
