@@ -266,13 +266,15 @@ func (c *Client) dialTarget(ctx context.Context, target string) error {
 	return nil
 }
 
+var errNoPassword = errors.New("cannot get the password")
+
 func (c *Client) password(ctx context.Context) (string, error) {
 	if c.o.GetPassword == nil {
 		return c.o.Password, nil
 	}
 	password, err := c.o.GetPassword(ctx)
 	if err != nil {
-		return "", fmt.Errorf("cannot get the password: %v", err) // Its kind is not the outcome of this request.
+		return "", fmt.Errorf("%w: %v", errNoPassword, err) // Its kind is not the outcome of this request.
 	}
 	return password, nil
 }

@@ -92,7 +92,7 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Now().Before(m.pollUntil) || len(r.cursor.query[0]) > sharedPrefixMax {
+	if time.Now().Before(m.pollUntil) || len(r.cursor.query[0]) > sharedPrefixMax || m.conn == nil && m.endsBeforeFailover(r.ctx) {
 		return "", errMustPoll
 	}
 	m.lastTag++
@@ -106,6 +106,14 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 		go m.run()
 	}
 	return tag, nil
+}
+
+// endsBeforeFailover reports whether ctx could end while the mux waits for silent addresses. A poll divides its time
+// among them instead.
+func (m *watchMux) endsBeforeFailover(ctx context.Context) bool {
+	deadline, bounded := ctx.Deadline()
+	dials := time.Duration(max(2, len(m.pool.o.Addrs)))
+	return bounded && time.Until(deadline) < dials*cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
 }
 
 // cancel ends a request whose ctx has ended, unless the request has just ended too.
@@ -143,6 +151,9 @@ func (m *watchMux) run() {
 		if err == errMustPoll {
 			m.pollUntil = time.Now().Add(pollTime)
 		}
+		if err == errNoPassword { // A poll connects with its own context, and leaves the connection in the pool.
+			err = errMustPoll
+		}
 		if err != nil && err != errRestart {
 			for tag := range m.requests {
 				m.finish(tag, nil, err)
@@ -157,6 +168,9 @@ func (m *watchMux) run() {
 // attempt serves the requests on one connection. It returns nil once there are none.
 func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	err := m.open(ctx, c)
+	if errors.Is(err, errNoPassword) || m.pool.o.GetPassword != nil && serverErrorHas(err, "WRONGPASS") {
+		return errNoPassword
+	}
 	if err == nil {
 		conn := newWatchConn(m, c)
 		err = conn.serve(ctx)

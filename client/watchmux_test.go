@@ -300,3 +300,34 @@ func TestWatchConnectsWithTheValuesOfItsContext(t *testing.T) {
 		f.want("a KWATCH OPEN")
 	})
 }
+
+func TestWatchPollsOnceIfTheMuxGetsNoPassword(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		var calls atomic.Int64
+		f.pool.o.GetPassword = func(context.Context) (string, error) {
+			if calls.Add(1) <= 2 {
+				return "", errEnough
+			}
+			return "secret", nil
+		}
+		f.watch(f.t.Context(), "x", 10)
+		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:11\r\n*0")
+		f.want("a KWATCH OPEN")
+	})
+}
+
+func TestShortWatchDoesNotWaitForTheMuxToConnect(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.watch(seconds(f.t, 3), "x", 10)
+		f.want("a KCHANGES x SINCE 10")
+		f.watch(seconds(f.t, 4), "y", 10)
+		f.want("a KWATCH OPEN")
+	})
+}
+
+func TestWatchOfAPoolWithoutAddressesDoesNotStart(t *testing.T) {
+	p := NewPool(Options{})
+	if _, err := p.nextPage(t.Context(), &feedCursor{query: []string{"x"}}); err == nil || p.starter.last != nil {
+		t.Errorf("the watch began its request, and ended with %v", err)
+	}
+}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,7 @@ type watchStart struct {
 // page or a silent server, and miss the writes of that time. If the server refuses the query of the first watch, the
 // others stay at position 0, and their first request for a page finds the present.
 func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), context.Cause(w.pool.open)); err != nil {
 		return err
 	}
 	start, first := w.join(ctx, cursor)

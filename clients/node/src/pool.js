@@ -72,6 +72,7 @@ export class Server {
    */
   constructor(settings, spread) {
     this.#settings = settings;
+    this.hasPasswordFunction = typeof settings.password === "function";
     this.address = `${settings.host}:${settings.port}`;
     const name = nameIn(settings);
     this.resolver = name === undefined ? undefined : new Resolver(name, Number(settings.family ?? 0), spread);

@@ -315,6 +315,20 @@ test("a connection to a host name reports an immediate error", () => {
   assert.match(String(execFileSync("sh", limited, { timeout: PATIENCE_MS })), /connect EMFILE/);
 });
 
+test("the password function may need the context of a watch", async (t) => {
+  const name = randomUUID();
+  await operator.call("ACL", "SETUSER", name, "on", ">secret", "+@all", "~*");
+  const since = await client.timestamp();
+  await client.set(name, "value");
+  const storage = new AsyncLocalStorage();
+  for (const fallback of [undefined, "wrong"]) {
+    const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, username: name, password: () => storage.getStore() ?? fallback });
+    t.after(() => own.close());
+    const { value } = await storage.run("secret", () => own.watch(name, { since }).next());
+    assert.equal(value.changes[0].value, "value");
+  }
+});
+
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });

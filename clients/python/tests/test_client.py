@@ -607,6 +607,16 @@ class Watches(unittest.TestCase):
                 (line,) = [line for line in operator("CLIENT", "LIST").decode().splitlines() if name in line]
                 self.assertIn("cmd=kchanges", line)
 
+    def test_the_password_function_may_need_the_thread_of_a_watch(self) -> None:
+        operator("ACL", "SETUSER", self.name, "on", ">secret", "+@all", "~*")
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        local = threading.local()
+        local.password = "secret"
+        for password in lambda: local.password, lambda: getattr(local, "password", "wrong"):
+            with kahuna.Client(ADDR, timeout=PATIENCE, username=self.name, password=password) as client:
+                self.assertEqual(next(client.watch(self.name, since=since)).changes[0].text, "1")
+
     def test_an_idle_connection_keeps_no_wakeup(self) -> None:
         commit = self.threads.submit(next, self.client.watch(self.name))
         self.await_watches(1)

@@ -21,6 +21,7 @@ from ._resolver import Resolver, is_name
 Commands = Sequence[Sequence[bytes]]
 
 TOO_MANY_CLIENTS = "max number of clients reached"
+PASSWORD_FUNCTION = "the password function"  # begins the errors of that function
 # The socket timeout applies to each write, so a large value is sent in parts of this size.
 _CHUNK_BYTES = 64 << 10
 # Each wake-up needs two descriptors, so a process with hundreds of clients cannot give one to each.
@@ -170,10 +171,14 @@ class Endpoint:
             if can_await and inspect.isawaitable(password):
                 password = await password
         except Exception as error:
-            raise BrokenError(f"the password function failed: {error!r}") from error
+            raise BrokenError(f"{PASSWORD_FUNCTION} failed: {error!r}") from error
         if not isinstance(password, str | bytes):
-            raise BrokenError(f"the password function returned a {type(password).__name__}; return a str")
+            raise BrokenError(f"{PASSWORD_FUNCTION} returned a {type(password).__name__}; return a str")
         connection.password = password
+
+    @property
+    def has_password_function(self) -> bool:
+        return self._get_password is not None
 
     def tls_context(self, create: Callable[[], Any]) -> Any:
         """Return the TLS context that the connections share until a certificate file changes.
