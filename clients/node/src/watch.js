@@ -17,7 +17,8 @@ const SHARED_BYTES_MAX = 64 * 1024;
 const starts = new WeakMap();
 
 /**
- * Returns the position of a watch that starts now. Watches that start together share one request.
+ * Returns the position of a watch that starts now. Watches that start together share one request, unless a password function
+ * may need their contexts.
  *
  * KWATCH ADD could choose the position, but only after an OPEN, a large page or a failover. The watch would miss the writes of that time.
  * @param {Pool} pool
@@ -25,6 +26,8 @@ const starts = new WeakMap();
  * @returns {Promise<bigint>}
  */
 export function startPosition(pool, signal) {
+  const needsContext = pool.servers.some((server) => server.hasPasswordFunction);
+  if (needsContext) return new Request(pool, { signal }).run("read", ["TIMESTAMP"]);
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     let start = starts.get(pool);

@@ -329,6 +329,16 @@ test("the password function may need the context of a watch", async (t) => {
   }
 });
 
+test("the password function may need the context of a watch's start", async (t) => {
+  const storage = new AsyncLocalStorage();
+  const seen = [];
+  const own = new Client(ADDR, { password: () => void seen.push(storage.getStore()) });
+  t.after(() => own.close());
+  storage.run("caller", () => own.watch(randomUUID()).next().catch(() => {}));
+  await until(() => seen.length > 0);
+  assert.equal(seen[0], "caller");
+});
+
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });

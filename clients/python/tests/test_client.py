@@ -613,7 +613,9 @@ class Watches(unittest.TestCase):
         self.client.set(self.name, 1)
         local = threading.local()
         local.password = "secret"
-        for password in lambda: local.password, lambda: getattr(local, "password", "wrong"):
+        mutex = threading.RLock()
+        self.enterContext(mutex)
+        for password in lambda: local.password, lambda: mutex.acquire(timeout=PATIENCE) and "secret":
             with kahuna.Client(ADDR, timeout=PATIENCE, username=self.name, password=password) as client:
                 self.assertEqual(next(client.watch(self.name, since=since)).changes[0].text, "1")
 

@@ -21,7 +21,6 @@ from ._resolver import Resolver, is_name
 Commands = Sequence[Sequence[bytes]]
 
 TOO_MANY_CLIENTS = "max number of clients reached"
-PASSWORD_FUNCTION = "the password function"  # begins the errors of that function
 # The socket timeout applies to each write, so a large value is sent in parts of this size.
 _CHUNK_BYTES = 64 << 10
 # Each wake-up needs two descriptors, so a process with hundreds of clients cannot give one to each.
@@ -140,6 +139,13 @@ class Endpoint:
             self.settings["ssl_check_hostname"] = _checks_hostname(address, options, self.settings)
         password = options.get("password", self.settings.get("password"))
         self._get_password = password if callable(password) else None
+        callbacks = (
+            self._get_password,
+            self.settings.get("credential_provider"),
+            self.settings.get("redis_connect_func"),
+        )
+        # Whether a login runs code of the program, which may need the state or the locks of the calling thread.
+        self.needs_calling_thread = redis_class is redis.Redis and any(callbacks)
         if self._get_password is not None:
             self.settings["password"] = None
         host = self.settings.get("host", "localhost")
@@ -171,14 +177,10 @@ class Endpoint:
             if can_await and inspect.isawaitable(password):
                 password = await password
         except Exception as error:
-            raise BrokenError(f"{PASSWORD_FUNCTION} failed: {error!r}") from error
+            raise BrokenError(f"the password function failed: {error!r}") from error
         if not isinstance(password, str | bytes):
-            raise BrokenError(f"{PASSWORD_FUNCTION} returned a {type(password).__name__}; return a str")
+            raise BrokenError(f"the password function returned a {type(password).__name__}; return a str")
         connection.password = password
-
-    @property
-    def has_password_function(self) -> bool:
-        return self._get_password is not None
 
     def tls_context(self, create: Callable[[], Any]) -> Any:
         """Return the TLS context that the connections share until a certificate file changes.

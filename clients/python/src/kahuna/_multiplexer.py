@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import _clock
-from ._connection import PASSWORD_FUNCTION, Commands, Connection, OverdueError, ReplyError
+from ._connection import Commands, Connection, OverdueError, ReplyError
 from ._grid import on_grid
 from ._lifetime import Lifetime
 from ._patience import Patience
@@ -154,8 +154,6 @@ class Multiplexer(Request):
                 self._finish_all(MustPollError())
             if not isinstance(reply, KahunaError):
                 continue
-            if self._lacks_password(reply):
-                raise MustPollError
             if not is_transient(reply):
                 raise reply
             self.fail_over()
@@ -164,14 +162,6 @@ class Multiplexer(Request):
                 pauses = backoff()
             if not self._stop_if_idle():
                 await self.scope.wait(min(next(pauses), self._time_left()))
-
-    def _lacks_password(self, failure: KahunaError) -> bool:
-        """Report whether the password function has failed, or the server has refused the login with its result.
-
-        The function may need the thread or context of a watch. A poll has those, and leaves its link in the pool.
-        """
-        called = not self.dispatched and self.pool.servers[self.index].endpoint.has_password_function
-        return called and (PASSWORD_FUNCTION in str(failure) or not is_transient(failure))
 
     def _settled(self) -> bool:
         return self.dispatched and _clock.now() - self.sent >= _SETTLE_TIME
