@@ -117,15 +117,16 @@ func (p *Pool) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, error
 }
 
 // unanswered returns the error of a shared request that the end of ctx has interrupted. It has the same kind as that of
-// a request on its own connection.
-func (p *Pool) unanswered(ctx context.Context) error {
+// a request on its own connection. addr is empty if the request has not reached a server.
+func unanswered(ctx context.Context, addr string) error {
 	cause := context.Cause(ctx)
 	if cause == context.DeadlineExceeded {
 		cause = os.ErrDeadlineExceeded
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return &BrokenError{p.o.Addrs[p.next], cause}
+	if addr == "" {
+		return &UnreachableError{cause}
+	}
+	return &BrokenError{addr, cause}
 }
 
 // pollPage is nextPage with KCHANGES, which every server has. It blocks for at most one slice.

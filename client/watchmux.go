@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -42,11 +41,12 @@ func (f *feedCursor) advance(position int64) { f.position, f.started = position,
 
 // pageRequest is the wait of one watch for its next page. The watchMux owns it while it is among its requests.
 type pageRequest struct {
-	ctx     context.Context // of the watch
-	cursor  *feedCursor
-	done    chan struct{} // closed when the fields below are set
-	entries []Reply
-	err     error
+	ctx       context.Context // of the watch
+	cursor    *feedCursor
+	uncertain error         // the last failure after which a server may have had the request
+	done      chan struct{} // closed when the fields below are set
+	entries   []Reply
+	err       error
 }
 
 // watchMux carries the requests of all watches of a Pool over one connection, and sends them again after a failure. It
@@ -59,6 +59,7 @@ type watchMux struct {
 	requests  map[string]*pageRequest // by tag; tags are never reused
 	lastTag   int64
 	running   bool
+	addr      string     // of the server that has responded; empty between connections
 	conn      *watchConn // nil between connections
 	failure   error      // why there is no connection
 	pollUntil time.Time
@@ -83,9 +84,6 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 	case <-ctx.Done():
 		m.cancel(ctx, tag)
 	}
-	if r.err == ErrClosed {
-		return nil, m.pool.unanswered(m.pool.open)
-	}
 	return r.entries, r.err
 }
 
@@ -109,25 +107,32 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 }
 
 // endsBeforeFailover reports whether ctx could end while the mux waits for silent addresses. A poll divides its time
-// among them instead.
+// among them instead. One address can be the name of five nodes, of which two may be silent.
 func (m *watchMux) endsBeforeFailover(ctx context.Context) bool {
 	deadline, bounded := ctx.Deadline()
-	dials := time.Duration(max(2, len(m.pool.o.Addrs)))
+	dials := time.Duration(max(3, len(m.pool.o.Addrs)))
 	return bounded && time.Until(deadline) < dials*cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
 }
 
 // cancel ends a request whose ctx has ended, unless the request has just ended too.
 func (m *watchMux) cancel(ctx context.Context, tag string) {
-	cause := m.pool.unanswered(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.failure != nil {
-		cause = fmt.Errorf("%w: %w", context.Cause(ctx), m.failure)
+	if r := m.requests[tag]; r != nil {
+		m.finish(tag, nil, m.interruption(ctx, r))
 	}
-	m.finish(tag, nil, cause)
 	if m.conn != nil {
 		m.conn.send(tag)
 	}
+}
+
+// interruption returns the error of a request that ends with ctx. As in Pool.retry, it is Unchanged only if no server can
+// have had the request. The caller holds m.mu.
+func (m *watchMux) interruption(ctx context.Context, r *pageRequest) error {
+	if m.addr != "" {
+		return unanswered(ctx, m.addr)
+	}
+	return cmp.Or(r.uncertain, m.failure, unanswered(ctx, ""))
 }
 
 // finish ends the request with a tag, if there is one. The caller holds m.mu.
@@ -154,8 +159,12 @@ func (m *watchMux) run() {
 		if err == errNoPassword { // A poll connects with its own context, and leaves the connection in the pool.
 			err = errMustPoll
 		}
-		if err != nil && err != errRestart {
-			for tag := range m.requests {
+		for tag, r := range m.requests {
+			switch err {
+			case nil, errRestart:
+			case ErrClosed:
+				m.finish(tag, nil, m.interruption(m.pool.open, r))
+			default:
 				m.finish(tag, nil, err)
 			}
 		}
@@ -167,18 +176,21 @@ func (m *watchMux) run() {
 
 // attempt serves the requests on one connection. It returns nil once there are none.
 func (m *watchMux) attempt(ctx context.Context, c *Client) error {
+	defer m.setAddr("")
 	err := m.open(ctx, c)
 	if errors.Is(err, errNoPassword) || m.pool.o.GetPassword != nil && serverErrorHas(err, "WRONGPASS") {
 		return errNoPassword
 	}
+	worked := false
 	if err == nil {
 		conn := newWatchConn(m, c)
 		err = conn.serve(ctx)
-		if (Unchanged(err) || Uncertain(err)) && conn.settled() {
-			return errRestart
-		}
+		worked = (Unchanged(err) || Uncertain(err)) && conn.settled()
 	}
-	if err != nil && err != errMustPoll && !m.noteFailure(err) {
+	if err == nil || err == errMustPoll {
+		return err
+	}
+	if remain := m.noteFailure(err); worked || !remain {
 		return errRestart
 	}
 	return err
@@ -188,8 +200,12 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 func (m *watchMux) open(ctx context.Context, c *Client) error {
 	ctx, cancel := within(m.values(), ctx)
 	defer cancel()
-	if err := m.pool.probe(ctx, c); err != nil || c.conn.hasWatchSet {
+	if err := m.pool.probe(ctx, c); err != nil {
 		return err
+	}
+	m.setAddr(c.o.Addrs[c.next])
+	if c.conn.hasWatchSet {
+		return nil
 	}
 	_, err := m.pool.doBounded(ctx, c, true, "KWATCH", "OPEN")
 	if refused(err) {
@@ -199,6 +215,12 @@ func (m *watchMux) open(ctx context.Context, c *Client) error {
 		c.conn.hasWatchSet = true
 	}
 	return err
+}
+
+func (m *watchMux) setAddr(addr string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.addr = addr
 }
 
 // values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need.
@@ -219,11 +241,17 @@ func (m *watchMux) noteFailure(err error) (remain bool) {
 	_, unreachable := errors.AsType[*UnreachableError](err)
 	now := time.Now()
 	for tag, r := range m.requests {
+		if Uncertain(err) {
+			r.uncertain = err
+		}
 		switch {
-		case r.cursor.started || r.cursor.giveUpAt.IsZero():
+		case r.cursor.giveUpAt.IsZero():
 		case !unreachable:
 			r.cursor.giveUpAt = now.Add(reachTimeout)
-		case !now.Before(r.cursor.giveUpAt):
+		case now.Before(r.cursor.giveUpAt):
+		case r.cursor.started:
+			r.uncertain = nil // A watch that polls begins a new request now.
+		default:
 			m.finish(tag, nil, err)
 		}
 	}

@@ -287,6 +287,45 @@ func TestInterruptedWatchIsUncertain(t *testing.T) {
 	})
 }
 
+func TestWatchThatEndsInAnOutageIsUnchanged(t *testing.T) {
+	for _, since := range []int64{0, 10} {
+		withFeedServers(t, func(f *feedServers) {
+			f.down.Store(true)
+			ctx, cancel := context.WithCancel(f.t.Context())
+			shared, closed := f.watch(ctx, "x", since), f.watch(f.t.Context(), "y", since)
+			time.Sleep(time.Second)
+			alone := f.watch(ctx, "z", since)
+			cancel()
+			if err := <-shared; !Unchanged(err) || !errors.Is(err, context.Canceled) {
+				f.t.Errorf("since %d, one of two watches ended with %v", since, err)
+			}
+			if err := <-alone; !Unchanged(err) || !errors.Is(err, context.Canceled) || !errors.Is(err, net.ErrClosed) {
+				f.t.Errorf("since %d, a cancelled watch ended with %v", since, err)
+			}
+			f.pool.Close()
+			if err := <-closed; !Unchanged(err) || !errors.Is(err, net.ErrClosed) {
+				f.t.Errorf("since %d, the watch of a closed pool ended with %v", since, err)
+			}
+		})
+	}
+}
+
+func TestWatchIsUncertainSoonAfterALostConnection(t *testing.T) {
+	for outage, uncertain := range map[time.Duration]bool{reachTimeout - time.Second: true, reachTimeout + 2*pauseMax: false} {
+		withFeedServers(t, func(f *feedServers) {
+			results, read := f.first()
+			time.Sleep(settleTime)
+			f.down.Store(true)
+			read.conn.Close()
+			time.Sleep(outage)
+			f.pool.Close()
+			if err := <-results; Uncertain(err) != uncertain || Unchanged(err) == uncertain {
+				f.t.Errorf("after an outage of %v, the watch ended with %v", outage, err)
+			}
+		})
+	}
+}
+
 func TestWatchConnectsWithTheValuesOfItsContext(t *testing.T) {
 	type key struct{}
 	withFeedServers(t, func(f *feedServers) {
@@ -318,9 +357,9 @@ func TestWatchPollsOnceIfTheMuxGetsNoPassword(t *testing.T) {
 
 func TestShortWatchDoesNotWaitForTheMuxToConnect(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		f.watch(seconds(f.t, 3), "x", 10)
+		f.watch(seconds(f.t, 5), "x", 10)
 		f.want("a KCHANGES x SINCE 10")
-		f.watch(seconds(f.t, 4), "y", 10)
+		f.watch(seconds(f.t, 6), "y", 10)
 		f.want("a KWATCH OPEN")
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -22,9 +21,11 @@ type watchStarter struct {
 // watchStart is a request for the present. The watches that begin together with the same deadline share it until it is sent.
 type watchStart struct {
 	began, deadline time.Time
-	cancel          context.CancelFunc
-	watches         int // those that wait for it; guarded by watchStarter.mu
-	sent            atomic.Bool
+	cancel          context.CancelCauseFunc
+
+	// watchStarter.mu guards these.
+	watches int    // those that wait for it
+	addr    string // the server to which it was last sent; empty before that
 
 	done     chan struct{} // closed when the fields below are set
 	position int64
@@ -39,15 +40,14 @@ func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error
 		return err
 	}
 	start, first := w.join(ctx, cursor)
-	defer w.leave(start)
 	select {
 	case <-start.done:
 	case <-ctx.Done():
-		if ctx.Err() == context.Canceled {
-			return interrupted(ctx, w.pool.unanswered(ctx))
-		}
-		<-start.done // It has the same deadline, and its error names the cause.
 	}
+	if err := w.leave(ctx, start); err != nil {
+		return err
+	}
+	<-start.done
 	if start.err == nil {
 		cursor.advance(start.position)
 	}
@@ -59,7 +59,7 @@ func (w *watchStarter) startWatch(ctx context.Context, cursor *feedCursor) error
 
 // join returns the request for a new watch, and whether it has that watch's query. The caller must call leave.
 func (w *watchStarter) join(ctx context.Context, cursor *feedCursor) (start *watchStart, first bool) {
-	deadline, bounded := ctx.Deadline()
+	deadline, _ := ctx.Deadline()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s := w.last; s != nil && s.joinable() && s.deadline.Equal(deadline) {
@@ -67,33 +67,43 @@ func (w *watchStarter) join(ctx context.Context, cursor *feedCursor) (start *wat
 		return s, false
 	}
 	start = &watchStart{began: time.Now(), deadline: deadline, watches: 1, done: make(chan struct{})}
-	if bounded {
-		ctx, start.cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	} else {
-		ctx, start.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	}
+	ctx, start.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	w.last = start
 	go w.send(ctx, start, cursor.command("KCHANGES")) // The user may lack the permission for TIMESTAMP.
 	return start, true
 }
 
 func (s *watchStart) joinable() bool {
-	return s.watches > 0 && !s.sent.Load() && time.Since(s.began) < startShareTime
+	return s.watches > 0 && s.addr == "" && time.Since(s.began) < startShareTime
 }
 
-func (w *watchStarter) leave(start *watchStart) {
+// leave returns an error if a watch is cancelled while others still need the request. Otherwise the request has ended or
+// ends now, and its own error names the cause.
+func (w *watchStarter) leave(ctx context.Context, start *watchStart) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	start.watches--
-	if start.watches == 0 {
-		start.cancel()
+	switch {
+	case ctx.Err() != context.Canceled:
+	case start.watches == 0:
+		start.cancel(context.Cause(ctx))
+	default:
+		return interrupted(ctx, unanswered(ctx, start.addr))
 	}
+	return nil
 }
 
 func (w *watchStarter) send(ctx context.Context, start *watchStart, command []string) {
 	defer close(start.done)
+	if !start.deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, start.deadline)
+		defer cancel()
+	}
 	start.err = w.pool.retry(ctx, "", true, func(ctx context.Context, c *Client) error {
-		start.sent.Store(true)
+		w.mu.Lock()
+		start.addr = c.o.Addrs[c.next]
+		w.mu.Unlock()
 		r, err := w.pool.doBounded(ctx, c, true, command...)
 		if err == nil {
 			err = r.checkPage("KCHANGES")
