@@ -178,6 +178,9 @@ func (m *watchMux) run() {
 func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	defer m.setAddr("")
 	err := m.open(ctx, c)
+	if err == errNoRequests {
+		return nil
+	}
 	if errors.Is(err, errNoPassword) || m.pool.o.GetPassword != nil && serverErrorHas(err, "WRONGPASS") {
 		return errNoPassword
 	}
@@ -198,7 +201,11 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 
 // open connects to a server, and gives the connection a watch set.
 func (m *watchMux) open(ctx context.Context, c *Client) error {
-	ctx, cancel := within(m.values(), ctx)
+	values := m.values()
+	if values == nil {
+		return errNoRequests
+	}
+	ctx, cancel := within(values, ctx)
 	defer cancel()
 	if err := m.pool.probe(ctx, c); err != nil {
 		return err
@@ -223,14 +230,15 @@ func (m *watchMux) setAddr(addr string) {
 	m.addr = addr
 }
 
-// values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need.
+// values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need. It
+// returns nil if there is no request.
 func (m *watchMux) values() context.Context {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.requests {
 		return context.WithoutCancel(r.ctx)
 	}
-	return context.Background()
+	return nil
 }
 
 // noteFailure ends the requests that have searched for a first server long enough, and reports whether any remain.

@@ -340,6 +340,55 @@ func TestWatchConnectsWithTheValuesOfItsContext(t *testing.T) {
 	})
 }
 
+func TestMuxDoesNotConnectAfterTheLastWatch(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.down.Store(true)
+		ctx, cancel := context.WithCancel(f.t.Context())
+		results := f.watch(ctx, "x", 10)
+		cancel()
+		<-results
+		f.down.Store(false)
+		time.Sleep(pauseMax)
+		if n := f.dials.Load(); n != 0 {
+			f.t.Errorf("the pool opened %d connections", n)
+		}
+	})
+}
+
+func TestWatchesWithAPasswordFunctionShareNoStart(t *testing.T) {
+	type key struct{}
+	withFeedServers(t, func(f *feedServers) {
+		f.pool.o.GetPassword = func(ctx context.Context) (string, error) {
+			if ctx.Value(key{}) == nil {
+				return "", errEnough
+			}
+			return "secret", nil
+		}
+		f.watch(f.t.Context(), "x", 0)
+		f.watch(context.WithValue(f.t.Context(), key{}, true), "y", 0)
+		f.want("a KCHANGES y")
+	})
+}
+
+// fastClockContext reaches its deadline an hour early, as one of a mock clock can.
+type fastClockContext struct{ context.Context }
+
+func (c fastClockContext) Deadline() (time.Time, bool) {
+	deadline, bounded := c.Context.Deadline()
+	return deadline.Add(time.Hour), bounded
+}
+
+func TestStartingWatchEndsWithAContextOnAnotherClock(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.down.Store(true)
+		began := time.Now()
+		err := <-f.watch(fastClockContext{seconds(f.t, 1)}, "x", 0)
+		if took := time.Since(began); took != time.Second || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+			f.t.Errorf("the watch ended after %v with %v", took, err)
+		}
+	})
+}
+
 func TestWatchPollsOnceIfTheMuxGetsNoPassword(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		var calls atomic.Int64

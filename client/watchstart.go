@@ -62,7 +62,8 @@ func (w *watchStarter) join(ctx context.Context, cursor *feedCursor) (start *wat
 	deadline, _ := ctx.Deadline()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := w.last; s != nil && s.joinable() && s.deadline.Equal(deadline) {
+	shares := w.pool.o.GetPassword == nil // It may need the context of this watch.
+	if s := w.last; shares && s != nil && s.joinable() && s.deadline.Equal(deadline) {
 		s.watches++
 		return s, false
 	}
@@ -77,20 +78,23 @@ func (s *watchStart) joinable() bool {
 	return s.watches > 0 && s.addr == "" && time.Since(s.began) < startShareTime
 }
 
-// leave returns an error if a watch is cancelled while others still need the request. Otherwise the request has ended or
-// ends now, and its own error names the cause.
+// leave returns nil if the request has ended, or ends now for the same reason as ctx. The error of the request then names
+// the failure. Otherwise leave returns the error for the watch.
 func (w *watchStarter) leave(ctx context.Context, start *watchStart) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	start.watches--
-	switch {
-	case ctx.Err() != context.Canceled:
-	case start.watches == 0:
-		start.cancel(context.Cause(ctx))
-	default:
-		return interrupted(ctx, unanswered(ctx, start.addr))
+	expired := !start.deadline.IsZero() && time.Until(start.deadline) <= 0 // ctx may follow another clock.
+	if ctx.Err() == nil || expired {
+		return nil
 	}
-	return nil
+	if start.watches == 0 {
+		start.cancel(context.Cause(ctx))
+		if ctx.Err() == context.Canceled {
+			return nil
+		}
+	}
+	return interrupted(ctx, unanswered(ctx, start.addr))
 }
 
 func (w *watchStarter) send(ctx context.Context, start *watchStart, command []string) {

@@ -36,9 +36,6 @@ const FIXED_OPTIONS = {
 const OPTIONS_WITHOUT_DEFAULT = `Connector blockingTimeout commandQueue monitor offlineQueue path preferredSlaves scripts
   sentinelCommandTimeout sentinelPassword sentinelTLS sentinelUsername showFriendlyErrorStack tls`.split(/\s+/);
 
-/** Begins the errors of that function. */
-export const PASSWORD_FUNCTION = "the password function";
-
 const { nextTick } = process;
 
 /** @returns {boolean} whether the program has replaced process.nextTick, as fake timers do */
@@ -216,9 +213,9 @@ export class Connection {
       try {
         password = await this.#getPassword();
       } catch (cause) {
-        throw new Error(`${PASSWORD_FUNCTION} failed: ${cause}`, { cause });
+        throw new Error(`the password function failed: ${cause}`, { cause });
       }
-      if (typeof password !== "string") throw new Error(`${PASSWORD_FUNCTION} returned a value of type ${typeof password}; return a string`);
+      if (typeof password !== "string") throw new Error(`the password function returned a value of type ${typeof password}; return a string`);
       if (this.#failure) throw this.#failure;
       this.#redis.options.password = password;
     }

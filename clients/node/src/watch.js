@@ -17,8 +17,14 @@ const SHARED_BYTES_MAX = 64 * 1024;
 const starts = new WeakMap();
 
 /**
- * Returns the position of a watch that starts now. Watches that start together share one request, unless a password function
- * may need their contexts.
+ * Reports whether a login calls the program, which may need the context of a watch. Such watches share no request.
+ * @param {Pool} pool
+ * @returns {boolean}
+ */
+const hasLoginCallback = (pool) => pool.servers.some((server) => server.hasPasswordFunction);
+
+/**
+ * Returns the position of a watch that starts now. Watches that start together share one request.
  *
  * KWATCH ADD could choose the position, but only after an OPEN, a large page or a failover. The watch would miss the writes of that time.
  * @param {Pool} pool
@@ -26,8 +32,7 @@ const starts = new WeakMap();
  * @returns {Promise<bigint>}
  */
 export function startPosition(pool, signal) {
-  const needsContext = pool.servers.some((server) => server.hasPasswordFunction);
-  if (needsContext) return new Request(pool, { signal }).run("read", ["TIMESTAMP"]);
+  if (hasLoginCallback(pool)) return new Request(pool, { signal }).run("read", ["TIMESTAMP"]);
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     let start = starts.get(pool);
@@ -75,7 +80,7 @@ export class Cursor {
     this.#prefix = prefix;
     this.#meta = meta;
     this.#signal = signal;
-    this.#shares = checkArg(prefix) + checkArg(position) <= SHARED_BYTES_MAX;
+    this.#shares = checkArg(prefix) + checkArg(position) <= SHARED_BYTES_MAX && !hasLoginCallback(pool);
     this.position = position;
     /** The options that are left out for an older cluster. The caller must apply them to each page too. */
     this.filters = [...(exact ? ["EXACT"] : []), ...(keysOnly ? ["KEYSONLY"] : [])];

@@ -2,7 +2,7 @@
 
 import { detached } from "./caller.js";
 import { now } from "./clock.js";
-import { isReply, PASSWORD_FUNCTION } from "./connection.js";
+import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { CALL_TIMEOUT_MS } from "./pool.js";
 import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
@@ -121,11 +121,6 @@ export class WatchMux {
       // The pool has the connection again, so one of the polls takes it, and closes it when it is aborted.
       if (now() < this.#pollUntil) this.requests.forEach(({ resolve }) => resolve(undefined));
       if (!failure) continue;
-      if (this.#lacksPassword(request, failure)) {
-        this.requests.forEach(({ resolve }) => resolve(undefined));
-        this.#fresh = false;
-        break;
-      }
       if (!isTransient(failure)) {
         this.requests.forEach(({ reject }) => reject(failure));
         break;
@@ -138,18 +133,6 @@ export class WatchMux {
     if (this.#running !== lifetime) return; // after a cancellation, any requests belong to the next loop
     this.requests.forEach(({ reject }) => reject(signal.reason));
     this.#stop();
-  }
-
-  /**
-   * Reports whether the password function has failed, or the server has refused the login with its result. The function may
-   * need the context of a watch. A poll has that, and leaves its connection in the pool.
-   * @param {Request} request
-   * @param {Error} failure
-   * @returns {boolean}
-   */
-  #lacksPassword({ dispatched, index }, failure) {
-    const called = !dispatched && this.#pool.servers[index].hasPasswordFunction;
-    return called && (failure.message.includes(PASSWORD_FUNCTION) || !isTransient(failure));
   }
 
   /**

@@ -7,6 +7,7 @@ import _thread
 import asyncio
 import concurrent.futures
 import contextlib
+import contextvars
 import functools
 import gc
 import os
@@ -740,6 +741,20 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.client = await self.enterAsyncContext(kahuna.aio.Client(ADDR, timeout=PATIENCE))
         self.name = uuid.uuid4().hex
         self.lock = self.client.mutex(self.name, ttl=LONG)
+
+    async def test_each_watch_logs_in_with_its_own_context(self):
+        operator("ACL", "SETUSER", self.name, "on", ">secret", "+@all", "~*")
+        since = await self.client.timestamp()
+        await self.client.set(self.name, 1)
+        password = contextvars.ContextVar("password")
+
+        async def follow(word):
+            password.set(word)
+            return await anext(client.watch(self.name, since=since))
+
+        async with kahuna.aio.Client(ADDR, timeout=PATIENCE, username=self.name, password=password.get) as client:
+            _, commit = await asyncio.gather(follow("revoked"), follow("secret"), return_exceptions=True)
+        self.assertEqual(commit.changes[0].text, "1")
 
     async def test_loss_cancels_the_block(self):
         with self.assertRaises(kahuna.LostError):

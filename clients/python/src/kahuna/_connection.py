@@ -144,8 +144,7 @@ class Endpoint:
             self.settings.get("credential_provider"),
             self.settings.get("redis_connect_func"),
         )
-        # Whether a login runs code of the program, which may need the state or the locks of the calling thread.
-        self.needs_calling_thread = redis_class is redis.Redis and any(callbacks)
+        self.has_login_callback = any(callbacks)
         if self._get_password is not None:
             self.settings["password"] = None
         host = self.settings.get("host", "localhost")

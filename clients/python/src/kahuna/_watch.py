@@ -108,7 +108,7 @@ class WatchingPool(Pool):
         """
         self.attach()
         start = self._start
-        if start is not None and start.joinable() and not self._needs_calling_thread():
+        if start is not None and start.joinable() and not self._has_login_callback():
             return await start.join(scope)
         start = self._start = _Start(self)
         return await start.send(scope)
@@ -140,11 +140,12 @@ class WatchingPool(Pool):
             raise copy.copy(request.outcome) from request.outcome.__cause__  # each watch gets its own traceback
         return request.outcome
 
-    def _needs_calling_thread(self) -> bool:
-        return any(server.endpoint.needs_calling_thread for server in self.servers)
+    def _has_login_callback(self) -> bool:
+        """Report whether a login calls the program, which may need the thread, context or locks of a watch."""
+        return any(server.endpoint.has_login_callback for server in self.servers)
 
     def _choose_multiplexer(self, fresh: bool) -> Multiplexer:
-        if self._needs_calling_thread():
+        if self._has_login_callback():
             raise MustPollError
         last = self._multiplexer
         if last is not None and _clock.now() < last.poll_until:
