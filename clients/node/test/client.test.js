@@ -230,12 +230,13 @@ test("many watches share a connection and a listener, outside their callers' con
   const name = randomUUID();
   const storage = new AsyncLocalStorage();
   const contexts = []; // one for each connection
-  const password = () => {
-    contexts.push(storage.getStore());
-    return "secret";
-  };
+  const { connect } = Redis.prototype;
+  t.mock.method(Redis.prototype, "connect", function () {
+    if (this.options.username === name) contexts.push(storage.getStore());
+    return connect.call(this);
+  });
   await operator.call("ACL", "SETUSER", name, "on", ">secret", "~*", "+kchanges");
-  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, username: name, password });
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, username: name, password: "secret" });
   t.after(() => own.close());
   t.after(() => storage.disable());
   const { signal } = new AbortController();
@@ -248,7 +249,7 @@ test("many watches share a connection and a listener, outside their callers' con
     await client.set(name, value);
     assert((await pages).every((page) => page.value.changes[0].value === value));
   }
-  assert(contexts.length < 20 && !contexts.includes("caller"), String(contexts));
+  assert(contexts.length > 0 && contexts.length < 20 && !contexts.includes("caller"), String(contexts));
   assert.deepEqual(getEventListeners(signal, "abort"), []);
 });
 
