@@ -29,6 +29,10 @@ func resendsAtSwitch(library string) bool {
 	return false
 }
 
+// readsRepliesAtSwitch reports whether a library still reads its replies after an announcement, and so needs no pause.
+// ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies.
+func readsRepliesAtSwitch(library string) bool { return baseLibrary(library) == "ioredis" }
+
 // baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
 func baseLibrary(library string) string {
 	base, _, _ := strings.Cut(library, "(")

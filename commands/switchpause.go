@@ -148,7 +148,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.mayResendAtSwitch() {
+	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) {
 		return false
 	}
 	s.pipeline.end()

@@ -128,6 +128,7 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 			"GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
 			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT UNPAUSE",
 			"CLIENT SETINFO LIB-NAME ioredis(kahuna);INCR own", "CLIENT SETINFO LIB-NAME jedis;INCR other",
+			"CLIENT SETINFO LIB-NAME ioredis;INCR reads",
 		}
 		for i, took := range s.slowestDuringStop(scripts...) {
 			if paused := took > 100*time.Millisecond; paused != (i < 2) || took > 400*time.Millisecond {
