@@ -117,6 +117,24 @@ func TestSlowServerThenSilentConnection(t *testing.T) {
 	}
 }
 
+// A late PING renews nothing, so the attempt after it has no time for a doubled timeout.
+func TestLatePingThenSilentConnection(t *testing.T) {
+	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+		hold := mustLock(t, p)
+		if _, err := p.Mutex("other", 0).Lock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		f.delayAll(3*time.Second, "PING", "TIMESTAMP")
+		time.Sleep(10 * time.Second)
+		f.delayAll(0)
+		n.forget()
+		time.Sleep(time.Minute)
+		if err := context.Cause(hold.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // kahuna lock has only 4 s for a renewal of 15 s, so one pause of a node must not lengthen the next attempt.
 func TestOneLateReplyKeepsTheTimeout(t *testing.T) {
 	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
@@ -282,7 +300,7 @@ func TestSlownessDoublesOnlyATimeoutThatIsTooShort(t *testing.T) {
 	for replyTime, want := range map[time.Duration]bool{900 * time.Millisecond: false, 1100 * time.Millisecond: true} {
 		r := renewer{pool: p, slowness: slowness{late: true}}
 		r.slowness.record(batchPlan{timeout: time.Second, failures: 1}, &batchResult{replyTime: replyTime}, 1800*time.Millisecond)
-		if plan := r.plan([]*schedule{{}}); !plan.slow || plan.patient != want {
+		if plan := r.plan([]*schedule{{renewal: renewal{ttl: TTLDefault}, ends: p.clock.now().Add(time.Minute)}}); !plan.slow || (plan.extra == plan.timeout) != want {
 			t.Errorf("after a reply in %v, the plan is %+v", replyTime, plan)
 		}
 	}

@@ -11,13 +11,13 @@ import (
 // batchPlan says how one attempt at a batch is made.
 type batchPlan struct {
 	addr       int
-	timeout    time.Duration // doubled if unanswered or patient is set
+	timeout    time.Duration
+	extra      time.Duration // for the replies of a server that may be slow
 	failures   int
 	unanswered bool // the last attempt got no reply
 	overdue    bool // it waited for that reply until its timeout
 	fresh      bool // see wantsNewConnection
 	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
-	patient    bool // it is too slow for the normal timeout
 }
 
 // batchResult is the outcome of one attempt at a batch.
@@ -40,10 +40,27 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 		plan.overdue = plan.overdue || broken(s.err) && errors.Is(s.err, os.ErrDeadlineExceeded)
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
+	if plan.unanswered {
+		plan.extra = plan.timeout
+	}
 	if r.slowness.confirmed() && !batch[0].check {
-		return batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true, patient: !r.slowness.sufficed}
+		plan = batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true}
+		if !r.slowness.sufficed {
+			plan.extra = r.spareTime(batch, plan.timeout)
+		}
 	}
 	return plan
+}
+
+// spareTime returns how much longer than its timeout an attempt may wait for a slow server. That server may have failed
+// meanwhile, so a fifth of the timeout remains for another one. The caller holds mu.
+func (r *renewer) spareTime(batch []*schedule, timeout time.Duration) time.Duration {
+	spare := timeout
+	for _, s := range batch {
+		untilLoss := r.pool.clock.until(s.ends) - Margin(s.ttl)
+		spare = min(spare, untilLoss-timeout-timeout/5)
+	}
+	return max(spare, 0)
 }
 
 // attempt sends a batch to one server. If that fails, the pool moves on to the next server.
@@ -68,10 +85,7 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 		}
 		return transientError(result.errs)
 	}
-	limit := plan.timeout
-	if plan.unanswered || plan.patient {
-		limit = min(2*plan.timeout, callTimeout)
-	}
+	limit := min(plan.timeout+plan.extra, callTimeout)
 	var err error
 	switch o := r.pool.o; {
 	case batch[0].check:

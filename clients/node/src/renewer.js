@@ -368,7 +368,7 @@ export class Renewer {
     const timeoutMs = Math.min(...batch.map((schedule) => schedule.timeoutMs));
     const checks = batch[0] instanceof Check;
     const repeats = batch[0].failures > 0;
-    const limitMs = request.slow && !this.#sufficed ? Math.min(2 * timeoutMs, CALL_TIMEOUT_MS) : timeoutMs;
+    const limitMs = request.slow && !this.#sufficed ? slowTimeoutMs(batch, timeoutMs) : timeoutMs;
     let steps = batch.flatMap((schedule) => {
       if (schedule.lifetime.signal.aborted) return [];
       const dialogue = schedule.dialogue();
@@ -421,4 +421,15 @@ function distancesToHealthy(schedules) {
     }
   }
   return distances;
+}
+
+/**
+ * Returns the timeout for a slow server. It may have failed, so a fifth of the normal one remains for another.
+ * @param {Schedule[]} batch
+ * @param {number} timeoutMs
+ * @returns {number}
+ */
+function slowTimeoutMs(batch, timeoutMs) {
+  const leftMs = Math.min(...batch.map(({ lifetime }) => lifetime.deadline)) - now();
+  return Math.max(timeoutMs, Math.min(2 * timeoutMs, CALL_TIMEOUT_MS, leftMs - timeoutMs / 5));
 }

@@ -107,6 +107,16 @@ simulated("a late PING renews and ends nothing", async (client, server) => {
   assert(holds.every(({ signal }) => signal.aborted));
 });
 
+simulated("a late PING leaves time for another connection", async (client, server) => {
+  const holds = await Promise.all(["a", "b"].map((name) => client.mutex(name).acquire()));
+  server.delayMs = 3000;
+  await sleep(10_000);
+  server.delayMs = 1;
+  server.dropConnections();
+  await sleep(60_000);
+  assert(!holds.some(({ signal }) => signal.aborted));
+});
+
 for (const [delayMs, timeoutMs] of [[2400, 2500], [2600, 5000]]) {
   simulated(`after a late reply and one in ${delayMs} ms, the timeout is ${timeoutMs} ms`, async (client, server) => {
     await client.lease();

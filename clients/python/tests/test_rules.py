@@ -1480,6 +1480,16 @@ class Fleets(unittest.TestCase):
         self.assertFalse(any(hold.valid for hold in holds))
 
     @simulated
+    async def test_a_late_ping_leaves_time_for_another_connection(self, client: Client, server: Server) -> None:
+        holds = await acquire_many(client, 2)
+        server.delay = 3
+        await asyncio.sleep(10)
+        server.delay = 0
+        server.drop_connections()
+        await asyncio.sleep(60)
+        self.assertTrue(all(hold.valid for hold in holds))
+
+    @simulated
     async def test_the_timeout_stays_doubled_until_a_fast_reply(self, client: Client, server: Server) -> None:
         for delay, timeout in ((2.4, 2.5), (2.6, 5)):
             async with client.lease():

@@ -297,7 +297,7 @@ class Renewer:
         """Make one attempt at each renewal. The dialogues advance together, by one command at a time."""
         request = self._request(batch)
         timeout = min(renewal.timeout for renewal in batch)
-        limit = min(2 * timeout, CALL_TIMEOUT) if request.slow and not self._sufficed else timeout
+        limit = _slow_timeout(batch, timeout) if request.slow and not self._sufficed else timeout
         repeats = batch[0].failures > 0
         dialogues = {renewal: renewal.dialogue() for renewal in batch if renewal.lifetime.error() is None}
         commands = {renewal: next(dialogue) for renewal, dialogue in dialogues.items()}
@@ -347,6 +347,12 @@ class RenewingPool(WatchingPool):
         super()._reset_tasks()
         self.renewer = Renewer(self)
         self.checker = Renewer(self)  # so that checks share no batch and no sender with renewals
+
+
+def _slow_timeout(batch: list[Renewal], timeout: float) -> float:
+    """Return the timeout for a slow server. It may have failed, so a fifth of the normal one remains for another."""
+    left = min(renewal.lifetime.deadline for renewal in batch) - _clock.now()
+    return max(timeout, min(2 * timeout, CALL_TIMEOUT, left - timeout / 5))
 
 
 def _distances_to_healthy(renewals: list[Renewal]) -> dict[Renewal, float]:
