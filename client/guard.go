@@ -51,6 +51,9 @@ type use struct {
 // usesOf returns what a command may write each time that it runs. Any argument may be a key.
 func usesOf(args []string) (uses []use) {
 	command := strings.ToUpper(args[0])
+	if strings.HasSuffix(command, "SETNX") {
+		return nil
+	}
 	if command == "SEQNEXT" && len(args) > 1 {
 		if slices.ContainsFunc(args[2:], func(option string) bool { return strings.EqualFold(option, "IDEM") }) {
 			return nil

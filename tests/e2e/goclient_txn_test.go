@@ -114,6 +114,12 @@ func goRepeatedWrites(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 		do(t, c, "RPUSH", name, "a", "b", "c")
 		check(name+" pop", true, false, "RPUSH "+name+" d", after("LLEN "+name, via("LPOP "+name)), via("LPOP "+name))
 		expect(t, c, "3", "LLEN", name)
+		hash := name + "-hash"
+		do(t, c, "HSET", hash, "n", "0")
+		for _, field := range []string{"n", "new"} {
+			create := "HSETNX " + hash + " " + field
+			check(create, false, false, "HINCRBY "+hash+" n 1", after("HLEN "+hash, via(create+" 0")), via(create+"2 0"))
+		}
 		replace := func(ctx context.Context) error { return errors.Join(via("DEL @")(ctx), via("SET @ 1")(ctx)) }
 		check(name+" replace", true, false, "INCR @", replace, replace)
 		expect(t, c, `$"2"`, "GET", stock)

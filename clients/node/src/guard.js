@@ -40,6 +40,7 @@ const refusal = ({ kind, text }) =>
  * @returns {Name[]} the names that it may write each time that it runs; any argument may be a key
  */
 function candidates([command, ...args]) {
+  if (String(command).endsWith("SETNX")) return [];
   if (command !== "SEQNEXT") return args.map((arg) => ({ kind: "key", text: bytesOf(arg) }));
   const idempotent = args.slice(1).some((option) => String(option).toUpperCase() === "IDEM");
   return idempotent ? [] : [{ kind: "sequence", text: bytesOf(args[0]) }];

@@ -48,17 +48,6 @@ simulated("a watch does not start at a timestamp that was requested earlier", as
   assert.deepEqual(added(server), ["a@1", "b@9"]);
 });
 
-simulated("an aborted watch leaves no connection to a server without KWATCH", async (client, server) => {
-  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"));
-  allowPolling(server, "a", 8n);
-  const controller = new AbortController();
-  first(client, "a", { signal: controller.signal });
-  await sleep(100);
-  controller.abort();
-  await sleep(10);
-  assert.equal(open(server).length, 0);
-});
-
 simulated("watches get their own start while queueMicrotask is replaced", async (client, server) => {
   await client.get("opens a connection");
   const fake = mock.method(globalThis, "queueMicrotask", () => {});

@@ -50,6 +50,16 @@ class Threads(unittest.TestCase):
         self.name = uuid.uuid4().hex
         self.lock = self.client.mutex(self.name, ttl=LONG)
 
+    def test_each_attempt_may_create_a_field_outside(self):
+        def fill(tx):
+            field = min(tx.call("HLEN", self.name), 2)
+            self.client.transaction(lambda inner: inner.call("HSETNX", self.name, field, 0))
+            tx.call("HINCRBY", self.name, "n", 1)
+
+        operator("HSET", self.name, "n", 0)
+        self.client.transaction(fill)
+        self.assertEqual(operator("HLEN", self.name), 3)
+
     def test_transaction_ends_with_its_hold(self) -> None:
         def work(tx: kahuna.Transaction) -> None:
             self.assertFalse(tx.delete(self.name + "absent"))

@@ -69,6 +69,8 @@ def _candidates(commands: Sequence[Sequence[Arg]]) -> set[_Name]:
     """Return the names that commands may write each time that they run. Any argument may be a key."""
     names = set()
     for command, *args in commands:
+        if command in ("SETNX", "MSETNX", "HSETNX"):
+            continue
         if command != "SEQNEXT":
             names |= {_Name("key", encode(arg)) for arg in args}
         elif all(encode(option).upper() != b"IDEM" for option in args[1:]):
