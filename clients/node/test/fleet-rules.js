@@ -110,7 +110,7 @@ simulated("a late PING renews and ends nothing", async (client, server) => {
 simulated("a late PING leaves time for another connection", async (client, server) => {
   const holds = await Promise.all(["a", "b"].map((name) => client.mutex(name).acquire()));
   server.delayMs = 3000;
-  await sleep(10_000);
+  await sleep(9000);
   server.delayMs = 1;
   server.dropConnections();
   await sleep(60_000);

@@ -1483,7 +1483,7 @@ class Fleets(unittest.TestCase):
     async def test_a_late_ping_leaves_time_for_another_connection(self, client: Client, server: Server) -> None:
         holds = await acquire_many(client, 2)
         server.delay = 3
-        await asyncio.sleep(10)
+        await asyncio.sleep(9)
         server.delay = 0
         server.drop_connections()
         await asyncio.sleep(60)
