@@ -14,6 +14,10 @@ import (
 // headStartMax is how long chooseServer waits for the first address before it also asks the others.
 const headStartMax = time.Second
 
+// roundTripMax is how much of an answered HELLO does not count against --timeout. A timeout that suffices for the request
+// alone thus suffices on a distant link too.
+const roundTripMax = time.Second
+
 // lookupMax is short, because the client looks the name up again if withNodeAddresses finds no list of nodes.
 const lookupMax = 100 * time.Millisecond
 
@@ -37,6 +41,8 @@ type candidate struct {
 	state  serverState
 	// refusal is the reply to a failed login.
 	refusal error
+	// took is the time until the reply.
+	took time.Duration
 }
 
 // withNodeAddresses adds the IP addresses of the only host name, if it stands for several nodes. The subcommand can
@@ -85,14 +91,16 @@ func (c *session) chooseServer() error {
 	best := bestCandidate(c.ctx, c.options, c.timeout)
 	c.timeout -= time.Since(began)
 	if best.state != stateUnknown {
-		c.client = best.client
+		c.timeout += min(best.took, roundTripMax)
+		c.client, c.greeted = best.client, best.state == stateServing
 		c.options = startingAt(c.options, slices.Index(c.options.Addrs, best.client.Addr()))
 	}
 	return clientFailure(best.refusal)
 }
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
-// candidate, so a distant client loses no time. The search takes at most half of timeout.
+// candidate, so a distant client loses no time. The search takes at most half of timeout, unless that is too short for a
+// round trip.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -105,7 +113,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	}
 	askUpTo(1)
 	headStart := min(timeout/4, headStartMax)
-	firstIsLate, expired := time.After(headStart), time.After(timeout/2)
+	firstIsLate, expired := time.After(headStart), time.After(max(timeout/2, min(timeout*9/10, roundTripMax)))
 	var othersAreLate <-chan time.Time // nil until a server has replied
 	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {
 		select {
@@ -140,7 +148,9 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 // offerCandidate sends a candidate to out, or closes its client if ctx ends first.
 func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate) {
 	c := candidate{client: client.New(o)}
+	began := time.Now()
 	replies, err := c.client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
+	c.took = time.Since(began)
 	switch {
 	case client.Unchanged(err), client.Uncertain(err):
 	case err != nil:

@@ -172,6 +172,27 @@ func TestWriteChoosesItsServer(t *testing.T) {
 	}
 }
 
+func TestTimeoutOfOneRoundTripSufficesForAWrite(t *testing.T) {
+	for _, addrs := range [][]string{{"a"}, {"a", "b", "c"}} {
+		synctest.Test(t, func(t *testing.T) {
+			node := stubNode{info: infoOK, reply: ":1", roundTrip: 300 * time.Millisecond}
+			var serving sync.WaitGroup
+			defer serving.Wait()
+			o := client.Options{Addrs: addrs, Dial: func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				serving.Go(func() { node.serve(theirs, func(bool) {}) })
+				return ours, nil
+			}}
+			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: 350 * time.Millisecond}
+			defer c.close()
+			began := time.Now()
+			if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != 2*node.roundTrip {
+				t.Errorf("with %v, the write returned %v after %v", addrs, err, time.Since(began))
+			}
+		})
+	}
+}
+
 func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
 	good := spawn(t, t.TempDir()).await("ready")["listen"].(string)
 	run := func(line string) string {

@@ -47,11 +47,11 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 		reply, err := c.call(false, write...)
 		return reply.Int, err
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, c.Duration("timeout"))
-	defer cancel()
 	if err := c.chooseServer(); err != nil {
 		return 0, err
 	}
+	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
+	defer cancel()
 	if _, err := c.read(); err != nil { // Unlike a pool, this gives up early if no server accepts a connection.
 		return 0, err
 	}

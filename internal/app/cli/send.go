@@ -121,12 +121,6 @@ func send(c *invocation) error {
 		}
 		c.args = append(c.args, last)
 	}
-	ctx := c.ctx
-	if c.IsSet("timeout") {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.Duration("timeout"))
-		defer cancel()
-	}
 	open, anyNode := newSession, worksOnData(c.args)
 	if anyNode {
 		open = newDataSession
@@ -137,6 +131,12 @@ func send(c *invocation) error {
 		if err := s.chooseServer(); err != nil {
 			return err
 		}
+	}
+	ctx := c.ctx
+	if c.IsSet("timeout") {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.timeout)
+		defer cancel()
 	}
 	if _, err := s.read(); err != nil { // This connects, and selects RESP3.
 		return err

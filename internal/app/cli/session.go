@@ -21,6 +21,8 @@ type session struct {
 	options client.Options
 	// timeout is the time for a request with its retries: --timeout, less what chooseServer has used.
 	timeout time.Duration
+	// greeted is set if the HELLO of chooseServer serves for the next write.
+	greeted bool
 }
 
 func newSession(c *invocation, o client.Options) *session {
@@ -85,9 +87,13 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 	}
 	var uncertain error
 	err = c.tryFor(timeout, policy, func(ctx context.Context) (err error) {
+		began := time.Now()
 		if err := c.greet(ctx); err != nil {
 			return err
 		}
+		deadline, _ := ctx.Deadline()
+		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(min(time.Since(began), roundTripMax)))
+		defer cancel()
 		reply, err = c.client.Do(ctx, args...)
 		if client.Uncertain(err) {
 			uncertain = err
@@ -103,6 +109,10 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 // greet sends HELLO before a write; see libraryName. A server that does not reply counts as unreachable, because it
 // has not got the write.
 func (c *session) greet(ctx context.Context) error {
+	if c.greeted {
+		c.greeted = false
+		return nil
+	}
 	_, err := c.client.Do(ctx, "HELLO")
 	if client.Uncertain(err) {
 		return &client.UnreachableError{Err: err}
