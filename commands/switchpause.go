@@ -138,6 +138,14 @@ func isRenewal(row *command.Row) bool {
 	return row.Name == "lock" || row.Name == "lockextend" || row.FullName() == "lease|renew"
 }
 
+// isScript reports whether the running pipeline comes from a tool such as nc or redis-cli. Such a tool repeats nothing, and
+// may close its sending half at once, which would drop a paused write. A client without a handshake that goes on writing
+// can still be a library.
+func (s *Session) isScript() bool {
+	inline := s.Conn.Inline != nil && s.Conn.Inline()
+	return inline || !s.isLibrary && s.pipeline.last == 1
+}
+
 func (s *Session) truncated() bool { return s.Conn.Truncated != nil && s.Conn.Truncated() }
 
 // waitForSwitch pauses the first write of a pipeline during a switch, and reports whether it did.
@@ -148,7 +156,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) {
+	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) || s.isScript() {
 		return false
 	}
 	s.pipeline.end()

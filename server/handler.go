@@ -105,6 +105,8 @@ type ConnInfo struct {
 	// Reset reports whether the client has reset the connection. A client that has closed its connection does that when
 	// it receives data. Reset always returns false except on Linux.
 	Reset func() bool
+	// Inline reports whether the client has sent an inline command. Only Serve and Resume may call it.
+	Inline func() bool
 	// Truncated reports whether the server has ended the current batch in the middle of what the client sent at once. It
 	// does not block. Only Serve and Resume may call it.
 	Truncated func() bool

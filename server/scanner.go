@@ -29,6 +29,8 @@ type scanner struct {
 	bytes  int            // the total size of the frames
 	err    *protocolError // sticky; the frames found before it are valid
 
+	sawInline bool // the client has sent an inline command
+
 	argc    int // the argument count of the current command; 0 between commands
 	left    int // the arguments that are not complete yet
 	bulk    int // the length of the current argument; -1 before its length line
@@ -199,6 +201,7 @@ func (g *scanner) inline() bool {
 	}
 	g.advance(len(line) + 1)
 	if len(args) > 0 {
+		g.sawInline = true
 		g.found(frame{inline: args, argc: len(args), size: len(line) + 1})
 	}
 	return true

@@ -127,6 +127,8 @@ type Conn struct {
 	Gone func() bool
 	// Reset, if not nil, reports whether the client has reset the connection, and so receives no more replies.
 	Reset func() bool
+	// Inline, if not nil, reports whether the client has sent an inline command.
+	Inline func() bool
 	// Truncated, if not nil, reports whether the commands of Serve are only a part of what the client sent at once.
 	Truncated func() bool
 	// MoreInput, if not nil, reports whether the client sends anything after the commands of Serve within the given time.

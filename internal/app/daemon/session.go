@@ -55,6 +55,7 @@ func (s sessions) Open(info server.ConnInfo) server.Session {
 		Kill: info.Kill, Wake: info.Wake, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
 		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
 		Truncated: info.Truncated, MoreInput: info.MoreInput, OnInput: info.OnInput, OutputLimit: info.OutputLimit, TLS: info.TLS != nil,
+		Inline: info.Inline,
 	}
 	if info.Reserved != nil {
 		conn.Reserved = info.Reserved

@@ -195,8 +195,24 @@ func TestPausedWriteChecksItsConnection(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 		var gone atomic.Bool
 		gone.Store(true)
-		serveOnce(s, 0, &gone, "INCR k", "INCR k")
+		serveOnce(s, 0, &gone, "incr k", "incr k")
 		s.dial(1).want(0, "EXISTS k")
+	})
+}
+
+func TestSwitchDoesNotPauseScripts(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		go s.servers[0].HandOverMaster(s.t.Context())
+		time.Sleep(30 * time.Millisecond)
+		for _, request := range []string{"incr a\r\n", "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n"} {
+			c, began := s.dial(0), time.Now()
+			fmt.Fprint(c, request)
+			c.wantNext("1")
+			if took := time.Since(began); took > 100*time.Millisecond {
+				s.t.Errorf("%q took %v", request, took)
+			}
+		}
 	})
 }
 
@@ -233,7 +249,7 @@ func TestPausedWriteIsDroppedIfTheSwitchHangs(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 		s.Net.Isolate(clustertest.Address(0))
 		began := time.Now()
-		c.wantError("EOF", "INCR k")
+		c.wantError("EOF", "incr k")
 		if took := time.Since(began); took != 600*time.Millisecond {
 			s.t.Errorf("the write waited for %v", took)
 		}
