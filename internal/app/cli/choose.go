@@ -99,8 +99,8 @@ func (c *session) chooseServer() error {
 }
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
-// candidate, so a distant client loses no time. The search takes at most half of timeout, unless that is too short for a
-// round trip.
+// candidate, so a distant client loses no time. If no server replies, the search takes nearly all of timeout, because a
+// new connection would only repeat the handshake.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +113,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	}
 	askUpTo(1)
 	headStart := min(timeout/4, headStartMax)
-	firstIsLate, expired := time.After(headStart), time.After(max(timeout/2, min(timeout*9/10, roundTripMax)))
+	firstIsLate, expired := time.After(headStart), time.After(timeout-timeout/10)
 	var othersAreLate <-chan time.Time // nil until a server has replied
 	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {
 		select {

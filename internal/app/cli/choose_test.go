@@ -131,6 +131,7 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		"slow disks":                 {nodes: []stubNode{slowDisk, slowDisk}, writtenTo: "a", within: 10 * s},
 		"distant client":             {nodes: []stubNode{distant, distant}, writtenTo: "a", within: 6 * s},
 		"distant client, rotation":   {nodes: []stubNode{{info: infoOK, reply: ":1", roundTrip: 700 * time.Millisecond}, {rotated: true}}, writtenTo: "a", within: 3 * s},
+		"slow handshake":             {nodes: []stubNode{distant, distant}, timeout: 4 * s, writtenTo: "a", within: 5 * s},
 		"one address":                {nodes: []stubNode{cutOff}, code: exit.Unavailable, writtenTo: "a", within: requestTimeout},
 		"timeout covers the choice":  {nodes: []stubNode{frozen, hangs}, code: exit.Uncertain, writtenTo: "b", within: 10 * s},
 		"lost reply":                 {nodes: []stubNode{crashes, healthy}, code: exit.Uncertain, writtenTo: "a"},
