@@ -99,8 +99,8 @@ func (c *session) chooseServer() error {
 }
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
-// candidate, so a distant client loses no time. If no server replies, the search takes nearly all of timeout, because a
-// new connection would only repeat the handshake.
+// candidate, so a distant client loses no time. If no server has replied after half of timeout, it also asks all on new
+// connections. It ends shortly before timeout.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -108,12 +108,13 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	asked := 0
 	askUpTo := func(n int) {
 		for ; asked < n; asked++ {
-			go offerCandidate(ctx, startingAt(o, asked), candidates)
+			go offerCandidate(ctx, startingAt(o, asked%len(o.Addrs)), candidates)
 		}
 	}
 	askUpTo(1)
 	headStart := min(timeout/4, headStartMax)
 	firstIsLate, expired := time.After(headStart), time.After(timeout-timeout/10)
+	allAreLate := time.After(timeout / 2)
 	var othersAreLate <-chan time.Time // nil until a server has replied
 	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {
 		select {
@@ -134,6 +135,12 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 			}
 		case <-firstIsLate:
 			askUpTo(len(o.Addrs))
+		case <-allAreLate:
+			if best.state != stateUnknown {
+				return best
+			}
+			pending += len(o.Addrs)
+			askUpTo(2 * len(o.Addrs))
 		case <-othersAreLate:
 			return best
 		case <-expired:
