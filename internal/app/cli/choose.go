@@ -100,7 +100,7 @@ func (c *session) chooseServer() error {
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
 // candidate, so a distant client loses no time. If no server has replied after half of timeout, it also asks all on new
-// connections. It ends shortly before timeout.
+// connections.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +113,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	}
 	askUpTo(1)
 	headStart := min(timeout/4, headStartMax)
-	firstIsLate, expired := time.After(headStart), time.After(timeout-timeout/10)
+	firstIsLate, expired := time.After(headStart), time.After(timeout)
 	allAreLate := time.After(timeout / 2)
 	var othersAreLate <-chan time.Time // nil until a server has replied
 	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {

@@ -184,7 +184,7 @@ func TestTimeoutOfOneRoundTripSufficesForAWrite(t *testing.T) {
 				serving.Go(func() { node.serve(theirs, func(bool) {}) })
 				return ours, nil
 			}}
-			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: 350 * time.Millisecond}
+			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: 310 * time.Millisecond}
 			defer c.close()
 			began := time.Now()
 			if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != 2*node.roundTrip {
