@@ -99,7 +99,7 @@ func (c *session) chooseServer() error {
 }
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
-// candidate, so a distant client loses no time. If no server has replied after half of timeout, it also asks all on new
+// candidate, so a distant client loses no time. If no server has replied after half of timeout, it keeps asking all on new
 // connections.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -140,7 +140,8 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 				return best
 			}
 			pending += len(o.Addrs)
-			askUpTo(2 * len(o.Addrs))
+			askUpTo(asked + len(o.Addrs))
+			allAreLate = time.After(timeout / 10)
 		case <-othersAreLate:
 			return best
 		case <-expired:

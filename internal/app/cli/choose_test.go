@@ -195,23 +195,25 @@ func TestTimeoutOfOneRoundTripSufficesForAWrite(t *testing.T) {
 }
 
 func TestChoiceReplacesSilentConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var serving sync.WaitGroup
-		defer serving.Wait()
-		began := time.Now()
-		o := client.Options{Addrs: []string{"a", "b"}, Dial: func(context.Context, string, string) (net.Conn, error) {
-			node := stubNode{info: infoOK, frozen: time.Since(began) < 2*time.Second}
-			ours, theirs := net.Pipe()
-			serving.Go(func() { node.serve(theirs, func(bool) {}) })
-			return ours, nil
-		}}
-		best := bestCandidate(t.Context(), o, 10*time.Second)
-		synctest.Wait() // The other candidates have connected.
-		if took := time.Since(began); best.state != stateServing || took != 5*time.Second {
-			t.Fatalf("the choice ended with state %d after %v", best.state, took)
-		}
-		best.client.Close()
-	})
+	for silence, want := range map[time.Duration]time.Duration{2 * time.Second: 5 * time.Second, 8500 * time.Millisecond: 9 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var serving sync.WaitGroup
+			defer serving.Wait()
+			began := time.Now()
+			o := client.Options{Addrs: []string{"a", "b"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+				node := stubNode{info: infoOK, frozen: time.Since(began) < silence}
+				ours, theirs := net.Pipe()
+				serving.Go(func() { node.serve(theirs, func(bool) {}) })
+				return ours, nil
+			}}
+			best := bestCandidate(t.Context(), o, 10*time.Second)
+			synctest.Wait() // The other candidates have connected.
+			if took := time.Since(began); best.state != stateServing || took != want {
+				t.Fatalf("the choice ended with state %d after %v", best.state, took)
+			}
+			best.client.Close()
+		})
+	}
 }
 
 func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
