@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup/simnet"
@@ -165,30 +165,43 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
 		rng := rand.New(rand.NewPCG(1, 6))
 		model := fillKeys(t, c.Nodes[0], rng)
-		for i, n := range c.Nodes {
-			led := map[int]int{}
+		for began := time.Now(); ; time.Sleep(time.Second) {
+			var led [3]int
 			for id := range uint32(partitions) {
 				led[c.AwaitLeader(id+1)]++
 			}
-			if len(led) < 3 {
+			if slices.Max(led[:]) == partitions/3 {
+				break
+			}
+			if time.Since(began) > 5*time.Minute {
 				t.Fatalf("led by %v", led)
 			}
+		}
+		for i, n := range c.Nodes {
 			scanAll(t, n, &op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true, Values: true}, model)
 			at, err := n.Router().Now(t.Context(), 1)
 			if err != nil {
 				t.Fatal(err)
 			}
-			fewest := math.MaxInt // Heartbeats may add calls.
-			for range 5 {
-				before := c.Net.Counters().Calls
-				out := n.Router().ReadAt(t.Context(), at, []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true}}, true)[0]
-				fewest = min(fewest, c.Net.Counters().Calls-before)
-				if out.Err != nil || len(out.Items) != 50 {
-					t.Fatalf("node %d: %d names, %v", i, len(out.Items), out.Err)
+			var reads atomic.Int64
+			c.Net.SetTap(func(r simnet.Request) bool {
+				switch rpc.Kind(r.Body[0]) {
+				case rpc.Read, rpc.ReadForUser, rpc.ReadSnapshots, rpc.ScanForUser:
+					reads.Add(1)
 				}
+				return false
+			})
+			before := c.Net.Counters().Calls
+			out := n.Router().ReadAt(t.Context(), at, []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true}}, true)[0]
+			// The scheduler decides how many Raft messages share a call. Without sharing, each partition needs two calls.
+			if calls := c.Net.Counters().Calls - before; calls >= 2*partitions {
+				t.Errorf("node %d: %d messages", i, calls)
 			}
-			if fewest > partitions/2 {
-				t.Errorf("node %d: %d messages", i, fewest)
+			if out.Err != nil || len(out.Items) != 50 {
+				t.Fatalf("node %d: %d names, %v", i, len(out.Items), out.Err)
+			}
+			if got := reads.Load(); got != 2 {
+				t.Errorf("node %d sent %d reads, want one to each other node", i, got)
 			}
 		}
 	})
