@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -191,17 +193,30 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 				}
 				return false
 			})
-			before := c.Net.Counters().Calls
-			out := n.Router().ReadAt(t.Context(), at, []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true}}, true)[0]
-			// The scheduler decides how many Raft messages share a call. Without sharing, each partition needs two calls.
-			if calls := c.Net.Counters().Calls - before; calls >= 2*partitions {
-				t.Errorf("node %d: %d messages", i, calls)
+			scan := func() {
+				out := n.Router().ReadAt(t.Context(), at, []op.Op{&op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true}}, true)[0]
+				if out.Err != nil || len(out.Items) != 50 {
+					t.Errorf("node %d: %d names, %v", i, len(out.Items), out.Err)
+				}
 			}
-			if out.Err != nil || len(out.Items) != 50 {
-				t.Fatalf("node %d: %d names, %v", i, len(out.Items), out.Err)
-			}
+			scan()
 			if got := reads.Load(); got != 2 {
 				t.Errorf("node %d sent %d reads, want one to each other node", i, got)
+			}
+			fewest := math.MaxInt // Heartbeats may add calls.
+			for range 5 {
+				// On an idle link, the scheduler decides whether a scan's confirmations take one message or two.
+				// Behind those of an earlier scan, they take one. The count includes the rest of that scan.
+				var earlier sync.WaitGroup
+				earlier.Go(scan)
+				time.Sleep(time.Microsecond)
+				before := c.Net.Counters().Calls
+				scan()
+				fewest = min(fewest, c.Net.Counters().Calls-before)
+				earlier.Wait()
+			}
+			if fewest > partitions/2 {
+				t.Errorf("node %d: %d messages", i, fewest)
 			}
 		}
 	})
