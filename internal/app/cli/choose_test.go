@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"flag"
 	"io"
 	"net"
 	"strings"
@@ -13,8 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
@@ -189,6 +193,37 @@ func TestTimeoutOfOneRoundTripSufficesForAWrite(t *testing.T) {
 			began := time.Now()
 			if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != 2*node.roundTrip {
 				t.Errorf("with %v, the write returned %v after %v", addrs, err, time.Since(began))
+			}
+		})
+	}
+}
+
+// The wait for the frozen node counts against the timeout, and the round trip of the answered HELLO does not.
+func TestDeadlineFollowsTheChoice(t *testing.T) {
+	const timeout, roundTrip = 2 * time.Second, 100 * time.Millisecond
+	nodes := map[string]stubNode{"a": {frozen: true}, "b": {info: infoOK, reply: ":1", roundTrip: roundTrip, writeTime: time.Minute}}
+	flags := flag.NewFlagSet("", flag.PanicOnError)
+	flags.Duration("timeout", 0, "")
+	flags.Set("timeout", timeout.String())
+	for name, request := range map[string]func(*session) error{
+		"cli": (*session).sendArgs,
+		"two holds": func(c *session) error {
+			_, err := c.writeFenced([]lockrun.Hold{{Name: "x"}, {Name: "y"}}, c.args)
+			return err
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := client.Options{Addrs: []string{"a", "b"}, Dial: func(_ context.Context, _, addr string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				go nodes[addr].serve(theirs, func(bool) {})
+				return ours, nil
+			}}
+			defer time.Sleep(time.Hour) // The nodes end.
+			c := newSession(&invocation{Context: cli.NewContext(nil, flags, nil), ctx: t.Context(), args: []string{"KSET", "k", "v"}}, o)
+			defer c.close()
+			began := time.Now()
+			if err := request(c); err == nil || time.Since(began) != timeout+roundTrip {
+				t.Errorf("%s: got %v after %v, want an error after %v", name, err, time.Since(began), timeout+roundTrip)
 			}
 		})
 	}

@@ -121,27 +121,32 @@ func send(c *invocation) error {
 		}
 		c.args = append(c.args, last)
 	}
-	open, anyNode := newSession, worksOnData(c.args)
-	if anyNode {
+	open := newSession
+	if worksOnData(c.args) {
 		open = newDataSession
 	}
 	s := open(c, o)
 	defer s.close()
-	if anyNode {
-		if err := s.chooseServer(); err != nil {
+	return s.sendArgs()
+}
+
+// sendArgs sends the arguments as one command, and prints what the server replies.
+func (c *session) sendArgs() error {
+	if worksOnData(c.args) {
+		if err := c.chooseServer(); err != nil {
 			return err
 		}
 	}
 	ctx := c.ctx
 	if c.IsSet("timeout") {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.timeout)
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
-	if _, err := s.read(); err != nil { // This connects, and selects RESP3.
+	if _, err := c.read(); err != nil { // This connects, and selects RESP3.
 		return err
 	}
-	reply, err := s.client.Do(ctx, c.args...)
+	reply, err := c.client.Do(ctx, c.args...)
 	if client.Uncertain(err) && reply.Err() == nil {
 		err = fmt.Errorf("%w; the command may have taken effect", err)
 	}
@@ -152,7 +157,7 @@ func send(c *invocation) error {
 		return err
 	}
 	if slices.Contains([]string{"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR"}, strings.ToUpper(c.args[0])) {
-		return s.printMessages(ctx)
+		return c.printMessages(ctx)
 	}
 	return nil
 }
