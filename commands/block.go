@@ -30,6 +30,7 @@ type blockedCommand struct {
 	slice       bool      // see command.Wait
 	muted       bool      // CLIENT REPLY suppresses the reply
 	bindsLeases bool      // leases are bound to the connection
+	closeText   string    // replaces the reply if an interruption closes the connection
 	rest        []Request // the remaining commands of the pipeline
 
 	ready atomic.Bool // out is set, but Resume may have to wait until the client reads earlier replies
@@ -122,6 +123,7 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	moves := refused && b.slice && sb.lastSlice.Load()
 	if failed || moves {
 		x.w.Truncate(offset)
+		x.w.Raw([]byte(b.closeText))
 		sb.s.closing = true
 	}
 	if b.muted {

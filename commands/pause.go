@@ -106,12 +106,13 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 	if left <= 0 {
 		return false
 	}
-	s.waitDuring(x, p, left, s.dispatch)
+	s.waitDuring(x, p, left, "", s.dispatch)
 	return true
 }
 
 // waitDuring blocks the command until p ends, for at most limit. It then calls proceed, unless the wait was cancelled.
-func (s *Session) waitDuring(x *execution, p *pause, limit time.Duration, proceed func(*execution)) {
+// closeText is as in blockedCommand.
+func (s *Session) waitDuring(x *execution, p *pause, limit time.Duration, closeText string, proceed func(*execution)) {
 	begin := func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {
 			if ctx.Err() == context.Canceled {
@@ -121,7 +122,7 @@ func (s *Session) waitDuring(x *execution, p *pause, limit time.Duration, procee
 			done(op.Outcome{})
 		})
 	}
-	s.block.suspend(x, limit, begin, &blockedCommand{write: func(x *execution, out op.Outcome) {
+	s.block.suspend(x, limit, begin, &blockedCommand{closeText: closeText, write: func(x *execution, out op.Outcome) {
 		if out.Err != nil {
 			x.w.Error(command.ErrorText(out.Err))
 			return

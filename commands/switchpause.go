@@ -16,7 +16,11 @@ import (
 //
 // A paused write runs only after the switch, and only if its client is still connected. If the switch takes too long, the
 // node closes the connection instead. It cannot run the write, because the announcement may arrive at any moment. Nor can it
-// reply with an error, because the library could repeat the whole pipeline after its later commands have run.
+// reply with an error and continue, because the library could repeat the whole pipeline after its later commands have run.
+
+// errSwitchDropped is the last output of a connection whose paused write does not run. It has no line end on purpose.
+// A tool such as nc prints it, whereas a library sees only a lost connection, and sends the write to the new master.
+const errSwitchDropped = "-TRYAGAIN the Sentinel master is changing, so this write and the commands after it were not run; send them again"
 
 const (
 	// switchPauseMax is the longest time for which a write is paused. Ruby's libraries time out after a second.
@@ -138,13 +142,8 @@ func isRenewal(row *command.Row) bool {
 	return row.Name == "lock" || row.Name == "lockextend" || row.FullName() == "lease|renew"
 }
 
-// isScript reports whether the running pipeline comes from a tool such as nc or redis-cli. Such a tool repeats nothing, and
-// may close its sending half at once, which would drop a paused write. A client without a handshake that goes on writing
-// can still be a library.
-func (s *Session) isScript() bool {
-	inline := s.Conn.Inline != nil && s.Conn.Inline()
-	return inline || !s.isLibrary && s.pipeline.last == 1
-}
+// sentInline reports whether the client has sent an inline command, which none of these libraries does.
+func (s *Session) sentInline() bool { return s.Conn.Inline != nil && s.Conn.Inline() }
 
 func (s *Session) truncated() bool { return s.Conn.Truncated != nil && s.Conn.Truncated() }
 
@@ -156,13 +155,14 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) || s.isScript() {
+	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) || s.sentInline() {
 		return false
 	}
 	s.pipeline.end()
-	s.waitDuring(x, &p.pause, switchPauseMax, func(x *execution) {
+	s.waitDuring(x, &p.pause, switchPauseMax, errSwitchDropped, func(x *execution) {
 		mayRun := p.switched.Load() || s.bindsLeases() // Bound leases would end with the connection.
 		if !mayRun || (gateOwner{s}).Gone() {
+			x.w.Raw([]byte(errSwitchDropped))
 			s.closing = true
 			return
 		}

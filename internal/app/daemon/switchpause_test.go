@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -195,17 +197,51 @@ func TestPausedWriteChecksItsConnection(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 		var gone atomic.Bool
 		gone.Store(true)
-		serveOnce(s, 0, &gone, "incr k", "incr k")
+		s.wantDropNotice(serveOnce(s, 0, &gone, "incr k", "incr k"))
 		s.dial(1).want(0, "EXISTS k")
 	})
 }
 
-func TestSwitchDoesNotPauseScripts(t *testing.T) {
+// wantDropNotice checks that a connection's output is an error that a library cannot take for a complete reply.
+func (s *simulated) wantDropNotice(output string) {
+	s.t.Helper()
+	if !strings.HasPrefix(output, "-TRYAGAIN the Sentinel master is changing") || strings.ContainsAny(output, "\r\n") {
+		s.t.Errorf("the output is %q, want TRYAGAIN without a line end", output)
+	}
+}
+
+// halfClosedConn is the server's end of a connection whose client has sent its input and closed its sending half.
+type halfClosedConn struct {
+	net.Conn
+	input io.Reader
+}
+
+func (c halfClosedConn) Read(p []byte) (int, error) { return c.input.Read(p) }
+
+// A first write without a handshake can come from nc -N, or from a library that has closed its connection.
+func TestHalfClosedClientLearnsOfItsDroppedWrite(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
 		go s.servers[0].HandOverMaster(s.t.Context())
 		time.Sleep(30 * time.Millisecond)
-		for _, request := range []string{"incr a\r\n", "*2\r\n$4\r\nINCR\r\n$1\r\nb\r\n"} {
+		for _, name := range []string{"INCR", "incr"} {
+			near, far := net.Pipe()
+			request := "*2\r\n$4\r\n" + name + "\r\n$1\r\nk\r\n"
+			s.servers[0].clients.conns <- halfClosedConn{far, strings.NewReader(request + request)}
+			output, _ := io.ReadAll(near)
+			s.wantDropNotice(string(output))
+		}
+		time.Sleep(time.Second)
+		s.dial(1).want(0, "EXISTS k")
+	})
+}
+
+func TestSwitchDoesNotPauseInlineCommands(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.onSwitch(2)
+		go s.servers[0].HandOverMaster(s.t.Context())
+		time.Sleep(30 * time.Millisecond)
+		for _, request := range []string{"incr a\r\n", "INCR b\r\n"} {
 			c, began := s.dial(0), time.Now()
 			fmt.Fprint(c, request)
 			c.wantNext("1")
