@@ -30,7 +30,7 @@ type blockedCommand struct {
 	slice       bool      // see command.Wait
 	muted       bool      // CLIENT REPLY suppresses the reply
 	bindsLeases bool      // leases are bound to the connection
-	closeText   string    // replaces the reply if an interruption closes the connection
+	closeText   string    // see closeWithoutReply
 	rest        []Request // the remaining commands of the pipeline
 
 	ready atomic.Bool // out is set, but Resume may have to wait until the client reads earlier replies
@@ -123,13 +123,21 @@ func (sb *sessionBlock) finish(x *execution, b *blockedCommand) {
 	moves := refused && b.slice && sb.lastSlice.Load()
 	if failed || moves {
 		x.w.Truncate(offset)
-		x.w.Raw([]byte(b.closeText))
-		sb.s.closing = true
+		sb.s.closeWithoutReply(x, b.closeText)
 	}
 	if b.muted {
 		x.w.Truncate(offset)
 	}
 	sb.s.sendIfDue(x)
+}
+
+// closeWithoutReply closes the connection. Only a client that has closed its sending half gets closeText, because
+// a connected library could take it for a reply and would not reconnect.
+func (s *Session) closeWithoutReply(x *execution, closeText string) {
+	if closeText != "" && (gateOwner{s}).Gone() {
+		x.w.Raw([]byte(closeText))
+	}
+	s.closing = true
 }
 
 // active reports whether the session has a blocked command.

@@ -111,7 +111,7 @@ func (s *Session) waitForUnpause(x *execution, row *command.Row) bool {
 }
 
 // waitDuring blocks the command until p ends, for at most limit. It then calls proceed, unless the wait was cancelled.
-// closeText is as in blockedCommand.
+// closeText is as in closeWithoutReply.
 func (s *Session) waitDuring(x *execution, p *pause, limit time.Duration, closeText string, proceed func(*execution)) {
 	begin := func(ctx context.Context, done func(op.Outcome)) {
 		p.wait(ctx, func() {

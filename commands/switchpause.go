@@ -18,13 +18,16 @@ import (
 // node closes the connection instead. It cannot run the write, because the announcement may arrive at any moment. Nor can it
 // reply with an error and continue, because the library could repeat the whole pipeline after its later commands have run.
 
-// errSwitchDropped is the last output of a connection whose paused write does not run. It has no line end on purpose.
-// A tool such as nc prints it, whereas a library sees only a lost connection, and sends the write to the new master.
+// errSwitchDropped tells a client that has closed its sending half that its paused write has not run. It has no line end.
+// nc prints it, whereas ioredis sees only a lost connection, and sends the write to the new master.
 const errSwitchDropped = "-TRYAGAIN the Sentinel master is changing, so this write and the commands after it were not run; send them again"
 
 const (
-	// switchPauseMax is the longest time for which a write is paused. Ruby's libraries time out after a second.
-	switchPauseMax = 600 * time.Millisecond
+	// A write must not resume just before its library times out and repeats it. Ruby's libraries do that after a second, and
+	// Redisson and go-redis after three. So a write resumes within shortPauseMax, or between longPauseMin and longPauseMax.
+	shortPauseMax = 600 * time.Millisecond
+	longPauseMin  = 1200 * time.Millisecond
+	longPauseMax  = 2 * time.Second
 	// slowWriteMax is how long the node waits for a running pipeline. It covers a few writes between distant sites.
 	slowWriteMax = 3 * time.Second
 	// switchReserve is the part of a handover's time that the waits for running writes leave for the switch.
@@ -94,6 +97,7 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 
 	p := h.switchPause
 	p.switched.Store(false)
+	began := time.Now()
 	p.begin(h.Now(), h.Now().Add(pauseMax), false)
 	running := h.runningPipelines(slow)
 	running.await(waiting)
@@ -107,9 +111,13 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 	}
 	switchMaster(ctx)
 	p.switched.Store(clock.Pause(ctx, settleTime))
+	hasLongPauses := time.Since(began) >= shortPauseMax
 	clock.Pause(ctx, switchTime-settleTime)
 	p.end()
 
+	if hasLongPauses {
+		clock.Pause(ctx, longPauseMin-shortPauseMax)
+	}
 	clock.Pause(ctx, settleTime) // The paused writes begin.
 	h.runningPipelines(unfinished).await(ctx)
 	clock.Pause(ctx, settleTime) // The commands behind them begin.
@@ -159,18 +167,38 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 		return false
 	}
 	s.pipeline.end()
-	s.waitDuring(x, &p.pause, switchPauseMax, errSwitchDropped, func(x *execution) {
-		mayRun := p.switched.Load() || s.bindsLeases() // Bound leases would end with the connection.
-		if !mayRun || (gateOwner{s}).Gone() {
-			x.w.Raw([]byte(errSwitchDropped))
-			s.closing = true
-			return
+	s.waitDuring(x, &p.pause, shortPauseMax, errSwitchDropped, func(x *execution) {
+		if s.mayRunPausedWrite() {
+			s.endPausedWrite(x)
+		} else {
+			s.waitForSlowSwitch(x)
 		}
-		s.Work.Writer.ExpectResend() // The pause has used a part of the library's timeout.
-		s.pipeline.begin()
-		s.dispatch(x)
 	})
 	return true
+}
+
+// waitForSlowSwitch continues the pause of a write from shortPauseMax.
+func (s *Session) waitForSlowSwitch(x *execution) {
+	var fixed pause // Only the limit ends it.
+	fixed.begin(s.h.Now(), s.h.Now().Add(pauseMax), false)
+	s.waitDuring(x, &fixed, longPauseMin-shortPauseMax, errSwitchDropped, func(x *execution) {
+		s.waitDuring(x, &s.h.switchPause.pause, longPauseMax-longPauseMin, errSwitchDropped, s.endPausedWrite)
+	})
+}
+
+func (s *Session) mayRunPausedWrite() bool {
+	return s.h.switchPause.switched.Load() || s.bindsLeases() // Bound leases would end with the connection.
+}
+
+// endPausedWrite runs a paused write, or closes its connection.
+func (s *Session) endPausedWrite(x *execution) {
+	if !s.mayRunPausedWrite() || (gateOwner{s}).Gone() {
+		s.closeWithoutReply(x, errSwitchDropped)
+		return
+	}
+	s.Work.Writer.ExpectResend() // The pause has used a part of the library's timeout.
+	s.pipeline.begin()
+	s.dispatch(x)
 }
 
 // endPipeline runs when Serve or Resume returns. A blocked command can wait for ever, so it ends its pipeline too.

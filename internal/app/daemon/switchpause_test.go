@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -276,6 +277,45 @@ func TestPausedWriteSurvivesRoundTripsOf50ms(t *testing.T) {
 	})
 }
 
+// Writes arrive throughout a slow switch. A client that waits gets its reply before the node may stop. For a client
+// with a timeout of a second, the write either has had 400 ms to finish, or does not run.
+func TestWritesOutlastASlowSwitch(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		var writers sync.WaitGroup
+		var unanswered atomic.Int64
+		slowSwitch := func(context.Context) {
+			for i := range 18 {
+				patient, impatient := s.dial(0), s.dial(0)
+				unanswered.Add(1)
+				writers.Go(func() {
+					patient.want(1, fmt.Sprint("INCR patient", i))
+					unanswered.Add(-1)
+				})
+				writers.Go(func() {
+					began, applied := time.Now(), 0
+					time.AfterFunc(time.Second, func() { impatient.Close() })
+					if firstError(impatient.try(fmt.Sprint("INCR k", i))[0]) == "" {
+						applied = 1
+						if took := time.Since(began); took > 650*time.Millisecond {
+							s.t.Errorf("write %d resumed after %v", i, took)
+						}
+					}
+					time.Sleep(3 * time.Second)
+					s.dial(1).want(applied, fmt.Sprint("EXISTS k", i))
+				})
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+		defer cancel()
+		s.servers[0].handler.Load().PauseForSwitch(ctx, slowSwitch, 250*time.Millisecond)
+		if n := unanswered.Load(); n > 0 {
+			s.t.Errorf("%d writes have no reply after the handover", n)
+		}
+		writers.Wait()
+	})
+}
+
 func TestPausedWriteIsDroppedIfTheSwitchHangs(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
@@ -285,9 +325,10 @@ func TestPausedWriteIsDroppedIfTheSwitchHangs(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 		s.Net.Isolate(clustertest.Address(0))
 		began := time.Now()
-		c.wantError("EOF", "incr k")
-		if took := time.Since(began); took != 600*time.Millisecond {
-			s.t.Errorf("the write waited for %v", took)
+		fmt.Fprint(c, "*2\r\n$4\r\nincr\r\n$1\r\nk\r\n")
+		output, _ := io.ReadAll(c)
+		if took := time.Since(began); took != 2*time.Second || len(output) > 0 {
+			s.t.Errorf("the connection ended after %v with the output %q", took, output)
 		}
 		s.Net.Heal()
 		stopping.Wait()
