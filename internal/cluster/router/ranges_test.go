@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -179,6 +178,9 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 				t.Fatalf("led by %v", led)
 			}
 		}
+		// The scheduler decides whether a leader's confirmations take one message to a voter or two. With one slow node,
+		// the other two ask only each other, so a scan takes at most eight confirmations and two reads.
+		c.Net.Distance(clustertest.Address(2), 3*time.Millisecond)
 		for i, n := range c.Nodes {
 			scanAll(t, n, &op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true, Values: true}, model)
 			at, err := n.Router().Now(t.Context(), 1)
@@ -204,16 +206,10 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 				t.Errorf("node %d sent %d reads, want one to each other node", i, got)
 			}
 			fewest := math.MaxInt // Heartbeats may add calls.
-			for range 5 {
-				// On an idle link, the scheduler decides whether a scan's confirmations take one message or two.
-				// Behind those of an earlier scan, they take one. The count includes the rest of that scan.
-				var earlier sync.WaitGroup
-				earlier.Go(scan)
-				time.Sleep(time.Microsecond)
+			for range 25 {
 				before := c.Net.Counters().Calls
 				scan()
 				fewest = min(fewest, c.Net.Counters().Calls-before)
-				earlier.Wait()
 			}
 			if fewest > partitions/2 {
 				t.Errorf("node %d: %d messages", i, fewest)
