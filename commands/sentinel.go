@@ -42,9 +42,19 @@ func NewSentinel(h *Handler, nodeID string, await func(context.Context) *sentine
 	return s
 }
 
-// Subscriptions returns the number of channels and patterns that have a subscriber.
-func (s *Sentinel) Subscriptions() int {
-	return s.hub.Count(pubsub.Channel) + s.hub.Count(pubsub.Pattern)
+// Subscribers classifies the clients that have a subscription.
+func (s *Sentinel) Subscribers() sentinel.Subscribers {
+	class := sentinel.NoSubscribers
+	for _, client := range s.clients.all() {
+		if client.pubsub.total() == 0 {
+			continue
+		}
+		if library := client.info.library(); resendsAtSwitch(library) && !alwaysSendsHandshake(library) {
+			return sentinel.UnknownSubscribers
+		}
+		class = sentinel.KnownSubscribers
+	}
+	return class
 }
 
 // Announce publishes a switch of the master.

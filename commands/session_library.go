@@ -33,6 +33,10 @@ func resendsAtSwitch(library string) bool {
 // ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies.
 func readsRepliesAtSwitch(library string) bool { return baseLibrary(library) == "ioredis" }
 
+// alwaysSendsHandshake reports whether detectLibrary recognizes each connection of a library, whatever its options and
+// permissions are. go-redis begins with HELLO.
+func alwaysSendsHandshake(library string) bool { return baseLibrary(library) == "go-redis" }
+
 // baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
 func baseLibrary(library string) string {
 	base, _, _ := strings.Cut(library, "(")

@@ -8,6 +8,7 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/cluster/sentinel"
 )
 
 // When the Sentinels announce a switch, go-redis closes its connections to the former master, and sends their running
@@ -24,7 +25,7 @@ const errSwitchDropped = "-TRYAGAIN the Sentinel master is changing, so this wri
 
 const (
 	// A write must not resume just before its library times out and repeats it. Ruby's libraries do that after a second, and
-	// Redisson and go-redis after three. So a write resumes within shortPauseMax, or between longPauseMin and longPauseMax.
+	// Redisson and go-redis 8 after three. So a write resumes within shortPauseMax, or between longPauseMin and longPauseMax.
 	shortPauseMax = 600 * time.Millisecond
 	longPauseMin  = 1200 * time.Millisecond
 	longPauseMax  = 2 * time.Second
@@ -43,6 +44,8 @@ type switchPause struct {
 	pause
 	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
+	// librariesOnly is set if the last pause exempts the connections that detectLibrary has not recognized.
+	librariesOnly atomic.Bool
 }
 
 // writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
@@ -87,7 +90,7 @@ func (all runningPipelines) await(ctx context.Context) {
 
 // PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
 // paused writes have ended. ctx must have a deadline, and calls must not overlap.
-func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration) {
+func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
 	deadline, _ := ctx.Deadline()
 	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
 	defer cancel()
@@ -97,6 +100,7 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 
 	p := h.switchPause
 	p.switched.Store(false)
+	p.librariesOnly.Store(subscribers == sentinel.KnownSubscribers)
 	began := time.Now()
 	p.begin(h.Now(), h.Now().Add(pauseMax), false)
 	running := h.runningPipelines(slow)
@@ -128,6 +132,14 @@ func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.
 func (s *Session) mayResendAtSwitch() bool {
 	local := s.admission.s == nil
 	return !local && !s.Conn.Cluster && resendsAtSwitch(s.info.library())
+}
+
+// needsSwitchPause reports whether the current pause applies to the session's writes.
+func (s *Session) needsSwitchPause() bool {
+	if !s.isLibrary && s.h.switchPause.librariesOnly.Load() {
+		return false
+	}
+	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.info.library()) && !s.sentInline()
 }
 
 // beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
@@ -163,7 +175,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.mayResendAtSwitch() || readsRepliesAtSwitch(s.info.library()) || s.sentInline() {
+	if !p.on.Load() || !s.needsSwitchPause() {
 		return false
 	}
 	s.pipeline.end()

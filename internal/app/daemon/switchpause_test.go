@@ -14,6 +14,7 @@ import (
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/sentinel"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/redis/resp"
 	"kahuna/raftgroup/simnet"
@@ -151,6 +152,39 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 			if paused := took > 100*time.Millisecond; paused == answers {
 				s.t.Errorf("the other nodes answer: %v; a write took %v", answers, took)
 			}
+		})
+	}
+}
+
+// redis-py 4 and phpredis send no handshake. Neither do go-redis 8 and, with an option, node-redis.
+func TestSwitchPausesWithoutAHandshakeOnlyForUnknownSubscribers(t *testing.T) {
+	const goRedis = "go-redis(,go1.26)"
+	for name, c := range map[string]struct {
+		libraries map[int]string // of the subscriber at each node
+		pausesAll bool
+	}{
+		"go-redis and Jedis":      {map[int]string{0: "jedis", 2: goRedis}, false},
+		"no name at another node": {map[int]string{0: goRedis, 1: "", 2: goRedis}, true},
+		"node-redis":              {map[int]string{0: "node-redis", 2: goRedis}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMaster(t, time.Millisecond, func(s *simulated) {
+				s.dialSentinel(0).do(askMaster) // It has no name, but does not subscribe.
+				for node, library := range c.libraries {
+					events := s.dialSentinel(node)
+					if library != "" {
+						events.do("CLIENT SETINFO LIB-NAME " + library)
+					}
+					events.do("SUBSCRIBE +switch-master")
+					go io.Copy(io.Discard, events.in)
+				}
+				scripts := []string{"INCR plain", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
+				for i, took := range s.slowestDuringStop(scripts...) {
+					if paused := took > 100*time.Millisecond; paused != (i > 0 || c.pausesAll) {
+						t.Errorf("%s took %v", scripts[i], took)
+					}
+				}
+			})
 		})
 	}
 }
@@ -308,7 +342,7 @@ func TestWritesOutlastASlowSwitch(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 		defer cancel()
-		s.servers[0].handler.Load().PauseForSwitch(ctx, slowSwitch, 250*time.Millisecond)
+		s.servers[0].handler.Load().PauseForSwitch(ctx, sentinel.UnknownSubscribers, slowSwitch, 250*time.Millisecond)
 		if n := unanswered.Load(); n > 0 {
 			s.t.Errorf("%d writes have no reply after the handover", n)
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
-	"kahuna/internal/net/rpc"
 )
 
 // A master that still serves names its successor itself, because only it can pause its clients' writes meanwhile.
@@ -21,12 +20,7 @@ const (
 	handOverMax = 2 * time.Second
 	// pausedHandOverMax also allows for the running writes.
 	pausedHandOverMax = 6 * time.Second
-	// subscribersTimeout limits the question for subscribers.
-	subscribersTimeout = 300 * time.Millisecond
 )
-
-// Late copy: it only reads.
-var subscriptionsRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscriptions)
 
 // HandOver makes this node unfit. If it is the master, it names another node and gives the clients time to switch.
 func (s *Service) HandOver(ctx context.Context) {
@@ -89,7 +83,11 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 			_ = s.write(ctx, r, version)
 		}
 	}
-	if s.deps.PauseWrites == nil || !s.mayHaveSubscribers(ctx, r) {
+	subscribers := NoSubscribers
+	if s.deps.PauseWrites != nil {
+		subscribers = s.clusterSubscribers(ctx, r)
+	}
+	if subscribers == NoSubscribers {
 		switchMaster(ctx)
 		clock.Pause(ctx, switchTime)
 		return
@@ -100,35 +98,5 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 	}
 	paused, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
-	s.deps.PauseWrites(paused, switchMaster, switchTime)
-}
-
-// subscriptions returns the number of channels and patterns with a subscriber on this node's Sentinel port.
-func (s *Service) subscriptions() int {
-	if s.current.Load() == nil || s.deps.Subscriptions == nil { // Before Start, current is nil.
-		return 0
-	}
-	return s.deps.Subscriptions()
-}
-
-// mayHaveSubscribers reports whether a client of any Sentinel port may react to an announcement. That includes a node
-// that gives no answer, as one before release 1.8.0.
-func (s *Service) mayHaveSubscribers(ctx context.Context, r Record) bool {
-	if s.subscriptions() > 0 {
-		return true
-	}
-	var found atomic.Bool
-	var asking sync.WaitGroup
-	for id := range r.Nodes {
-		if id == s.deps.NodeID || s.deps.Status.Unreachable(id) {
-			continue
-		}
-		asking.Go(func() {
-			if n, err := subscriptionsRPC.CallWithin(ctx, s.endpoint, id, subscribersTimeout, rpc.Empty{}); err != nil || n > 0 {
-				found.Store(true)
-			}
-		})
-	}
-	asking.Wait()
-	return found.Load()
+	s.deps.PauseWrites(paused, subscribers, switchMaster, switchTime)
 }

@@ -75,10 +75,10 @@ type Deps struct {
 	Serving func() bool
 	// OnSwitch receives the old and the new address of the master. It must not block.
 	OnSwitch func(from, to string)
-	// Subscriptions counts the channels and patterns with a subscriber on the Sentinel port. It is nil without that port.
-	Subscriptions func() int
+	// Subscribers classifies the subscribers of the Sentinel port. It is nil without that port.
+	Subscribers func() Subscribers
 	// PauseWrites calls switchMaster and waits for switchTime, while no repeatable write runs. It is nil without a Sentinel port.
-	PauseWrites func(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration)
+	PauseWrites func(ctx context.Context, subscribers Subscribers, switchMaster func(context.Context), switchTime time.Duration)
 }
 
 // Service runs on every node, because a node without a Sentinel port can lead the meta group.
@@ -101,7 +101,7 @@ type Service struct {
 func New(endpoint *rpc.Endpoint) *Service {
 	s := &Service{endpoint: endpoint, handingOver: make(chan struct{}, 1)}
 	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.reportedFitness()), nil })
-	subscriptionsRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.subscriptions()), nil })
+	subscribersRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.localSubscribers()), nil })
 	return s
 }
 
