@@ -33,9 +33,14 @@ func resendsAtSwitch(library string) bool {
 // ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies.
 func readsRepliesAtSwitch(library string) bool { return baseLibrary(library) == "ioredis" }
 
-// alwaysSendsHandshake reports whether detectLibrary recognizes each connection of a library, whatever its options and
-// permissions are. go-redis begins with HELLO.
-func alwaysSendsHandshake(library string) bool { return baseLibrary(library) == "go-redis" }
+func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
+
+// mayBeGoRedis reports whether the client can be go-redis 9. An option or an ACL can suppress its name, but it always
+// begins with HELLO. Any goroutine may call it.
+func (s *Session) mayBeGoRedis() bool {
+	library := s.info.library()
+	return isGoRedis(library) || library == "" && s.info.beganWithHello.Load()
+}
 
 // baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
 func baseLibrary(library string) string {
@@ -68,5 +73,6 @@ func (s *Session) detectLibrary(command []byte) {
 	}
 	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
 		s.noteLibrary("")
+		s.info.beganWithHello.Store(strings.EqualFold(string(command), "HELLO"))
 	}
 }

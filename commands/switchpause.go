@@ -44,8 +44,8 @@ type switchPause struct {
 	pause
 	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
-	// librariesOnly is set if the last pause exempts the connections that detectLibrary has not recognized.
-	librariesOnly atomic.Bool
+	// goRedisOnly is set if no other library among the subscribers of the last pause repeats its writes.
+	goRedisOnly atomic.Bool
 }
 
 // writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
@@ -91,6 +91,8 @@ func (all runningPipelines) await(ctx context.Context) {
 // PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
 // paused writes have ended. ctx must have a deadline, and calls must not overlap.
 func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
+	p := h.switchPause
+	p.goRedisOnly.Store(subscribers == sentinel.KnownSubscribers)
 	deadline, _ := ctx.Deadline()
 	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
 	defer cancel()
@@ -98,9 +100,7 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subsc
 	slow := h.runningPipelines(nil)
 	slow.await(waiting)
 
-	p := h.switchPause
 	p.switched.Store(false)
-	p.librariesOnly.Store(subscribers == sentinel.KnownSubscribers)
 	began := time.Now()
 	p.begin(h.Now(), h.Now().Add(pauseMax), false)
 	running := h.runningPipelines(slow)
@@ -130,15 +130,15 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subsc
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
+	if s.h.switchPause.goRedisOnly.Load() && !s.mayBeGoRedis() {
+		return false
+	}
 	local := s.admission.s == nil
 	return !local && !s.Conn.Cluster && resendsAtSwitch(s.info.library())
 }
 
 // needsSwitchPause reports whether the current pause applies to the session's writes.
 func (s *Session) needsSwitchPause() bool {
-	if !s.isLibrary && s.h.switchPause.librariesOnly.Load() {
-		return false
-	}
 	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.info.library()) && !s.sentInline()
 }
 
@@ -151,7 +151,7 @@ func (s *Session) beginsWriting(x *execution, row *command.Row) bool {
 		return x.followed || s.truncated()
 	case s.txn.multi != nil && row.Name != "exec":
 		return false
-	case row.Name == "exec" && baseLibrary(s.info.library()) == "go-redis": // It would fail a paused EXEC, and repeats none.
+	case row.Name == "exec" && isGoRedis(s.info.library()): // It would fail a paused EXEC, and repeats none.
 		return false
 	}
 	return s.mayWrite(row, x.args) && !isRenewal(row)

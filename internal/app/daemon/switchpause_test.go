@@ -156,8 +156,8 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	}
 }
 
-// redis-py 4 and phpredis send no handshake. Neither do go-redis 8 and, with an option, node-redis.
-func TestSwitchPausesWithoutAHandshakeOnlyForUnknownSubscribers(t *testing.T) {
+// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither do go-redis 8 and, with an option, node-redis.
+func TestSwitchPausesOtherLibrariesOnlyForUnknownSubscribers(t *testing.T) {
 	const goRedis = "go-redis(,go1.26)"
 	for name, c := range map[string]struct {
 		libraries map[int]string // of the subscriber at each node
@@ -178,9 +178,9 @@ func TestSwitchPausesWithoutAHandshakeOnlyForUnknownSubscribers(t *testing.T) {
 					events.do("SUBSCRIBE +switch-master")
 					go io.Copy(io.Discard, events.in)
 				}
-				scripts := []string{"INCR plain", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
+				scripts := []string{"INCR plain", "incr lower", "PING;INCR pinged", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
 				for i, took := range s.slowestDuringStop(scripts...) {
-					if paused := took > 100*time.Millisecond; paused != (i > 0 || c.pausesAll) {
+					if paused := took > 100*time.Millisecond; paused != (i > 2 || c.pausesAll) {
 						t.Errorf("%s took %v", scripts[i], took)
 					}
 				}
@@ -298,6 +298,22 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 		}
 		if !strings.Contains(s.log.String(), "although writes are still running") {
 			s.t.Error("the node has logged no warning")
+		}
+	})
+}
+
+func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		events := s.dialSentinel(2)
+		events.do("CLIENT SETINFO LIB-NAME go-redis", "SUBSCRIBE +switch-master")
+		go io.Copy(io.Discard, events.in)
+		stalled := s.keep(0, "PING")
+		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
+		stalled.wantNext("1")
+		began := time.Now()
+		s.servers[0].HandOverMaster(s.t.Context())
+		if took := time.Since(began); took > time.Second {
+			s.t.Errorf("the handover took %v", took)
 		}
 	})
 }

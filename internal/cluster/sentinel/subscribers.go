@@ -15,9 +15,9 @@ type Subscribers uint64
 const (
 	// NoSubscribers means that no client receives the announcement.
 	NoSubscribers Subscribers = iota
-	// KnownSubscribers means that each subscriber that repeats its writes also sends a handshake to the master.
+	// KnownSubscribers means that each subscriber that repeats its writes is go-redis 9, whose connections the master recognizes.
 	KnownSubscribers
-	// UnknownSubscribers means that a subscriber may repeat the writes of a connection without a handshake.
+	// UnknownSubscribers means that a subscriber may repeat the writes of a connection that the master cannot recognize.
 	UnknownSubscribers
 )
 
