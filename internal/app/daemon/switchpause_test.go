@@ -147,7 +147,7 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	for _, answers := range []bool{true, false} {
 		withMaster(t, time.Millisecond, func(s *simulated) {
 			s.dialSentinel(2).do(askMaster)
-			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscriptions })
+			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
 			took := s.slowestDuringStop("INCR k")[0]
 			if paused := took > 100*time.Millisecond; paused == answers {
 				s.t.Errorf("the other nodes answer: %v; a write took %v", answers, took)

@@ -25,7 +25,7 @@ const (
 const subscribersTimeout = 300 * time.Millisecond
 
 // Late copy: it only reads.
-var subscribersRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscriptions)
+var subscribersRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscribers)
 
 // localSubscribers classifies the subscribers of this node's Sentinel port.
 func (s *Service) localSubscribers() Subscribers {
