@@ -44,8 +44,14 @@ type switchPause struct {
 	pause
 	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
-	// goRedisOnly is set if no other library among the subscribers of the last pause repeats its writes.
-	goRedisOnly atomic.Bool
+	// subscribers classifies the subscribers of the last pause. It is nil before the first.
+	subscribers atomic.Pointer[func() sentinel.Subscribers]
+}
+
+// goRedisOnly reports whether no other library among the subscribers repeats its writes.
+func (p *switchPause) goRedisOnly() bool {
+	subscribers := p.subscribers.Load()
+	return subscribers != nil && (*subscribers)() == sentinel.KnownSubscribers
 }
 
 // writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
@@ -88,11 +94,25 @@ func (all runningPipelines) await(ctx context.Context) {
 	}
 }
 
+// awaitPipelines waits for the running pipelines, other than those in except, and returns how many have not finished.
+// It waits once more if a new subscriber has widened the pause meanwhile.
+func (h *Handler) awaitPipelines(ctx context.Context, except runningPipelines) (overdue int) {
+	for {
+		goRedisOnly := h.switchPause.goRedisOnly()
+		running := h.runningPipelines(except)
+		running.await(ctx)
+		clock.Pause(ctx, settleTime)
+		if h.switchPause.goRedisOnly() == goRedisOnly {
+			return len(running)
+		}
+	}
+}
+
 // PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
-// paused writes have ended. ctx must have a deadline, and calls must not overlap.
-func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
+// paused writes have ended. The class of the subscribers may rise meanwhile. ctx must have a deadline, and calls must not overlap.
+func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
 	p := h.switchPause
-	p.goRedisOnly.Store(subscribers == sentinel.KnownSubscribers)
+	p.subscribers.Store(&subscribers)
 	deadline, _ := ctx.Deadline()
 	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
 	defer cancel()
@@ -103,14 +123,12 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subsc
 	p.switched.Store(false)
 	began := time.Now()
 	p.begin(h.Now(), h.Now().Add(pauseMax), false)
-	running := h.runningPipelines(slow)
-	running.await(waiting)
-	clock.Pause(waiting, settleTime)
+	overdue := h.awaitPipelines(waiting, slow)
 	unfinished := h.runningPipelines(nil)
 	for s := range unfinished {
 		s.Work.Writer.ExpectResend()
 	}
-	if len(slow)+len(running) > 0 && len(unfinished) > 0 {
+	if len(slow)+overdue > 0 && len(unfinished) > 0 {
 		h.log.Warn().Int("connections", len(unfinished)).Msg("switching the Sentinel master although writes are still running; their libraries may repeat them")
 	}
 	switchMaster(ctx)
@@ -130,7 +148,7 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers sentinel.Subsc
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
-	if s.h.switchPause.goRedisOnly.Load() && !s.mayBeGoRedis() {
+	if s.h.switchPause.goRedisOnly() && !s.mayBeGoRedis() {
 		return false
 	}
 	local := s.admission.s == nil

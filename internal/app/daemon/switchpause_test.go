@@ -304,9 +304,7 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 
 func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
-		events := s.dialSentinel(2)
-		events.do("CLIENT SETINFO LIB-NAME go-redis", "SUBSCRIBE +switch-master")
-		go io.Copy(io.Discard, events.in)
+		s.subscribeAsGoRedis(2)
 		stalled := s.keep(0, "PING")
 		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
 		stalled.wantNext("1")
@@ -314,6 +312,60 @@ func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
 		s.servers[0].HandOverMaster(s.t.Context())
 		if took := time.Since(began); took > time.Second {
 			s.t.Errorf("the handover took %v", took)
+		}
+	})
+}
+
+func (s *simulated) subscribeAsGoRedis(node int) {
+	events := s.dialSentinel(node)
+	events.do("CLIENT SETINFO LIB-NAME go-redis", "SUBSCRIBE +switch-master")
+	go io.Copy(io.Discard, events.in)
+}
+
+// beginPipeline begins a pipeline of go-redis at node 0 that runs for some time.
+func (s *simulated) beginPipeline(d time.Duration) {
+	c := s.keep(0, "CLIENT SETINFO LIB-NAME go-redis")
+	fmt.Fprint(c, "SET running 1\r\nPI")
+	c.wantNext("OK")
+	time.AfterFunc(d, func() {
+		fmt.Fprint(c, "NG\r\n")
+		io.Copy(io.Discard, c.in)
+	})
+}
+
+// The master waits for one pipeline of go-redis 9 until 300 ms, and pauses writes while it waits for another until 600 ms.
+// A client like go-redis 8 starts in one of these waits. Its first write waits for a second behind a hung transaction.
+func TestSwitchCoversALateSubscriber(t *testing.T) {
+	for _, starts := range []time.Duration{200 * time.Millisecond, 450 * time.Millisecond} {
+		for _, node := range []int{0, 2} {
+			withMaster(t, time.Millisecond, func(s *simulated) {
+				s.subscribeAsGoRedis(2)
+				s.keep(1, "BEGIN PESSIMISTIC", "GET k")
+				s.beginPipeline(300 * time.Millisecond)
+				go s.servers[0].HandOverMaster(s.t.Context())
+				time.Sleep(100 * time.Millisecond)
+				s.beginPipeline(500 * time.Millisecond)
+				time.Sleep(starts - 100*time.Millisecond)
+				completed := s.repeatUntilSwitch(s.onSwitch(node), "incr k")
+				time.Sleep(5 * time.Second)
+				if completed == 0 {
+					s.t.Errorf("the switch did not wait for a write that began after %v", starts)
+				}
+				s.dial(1).want(completed, "GET k")
+			})
+		}
+	}
+}
+
+func TestLateAnswerDoesNotWidenThePause(t *testing.T) {
+	withMaster(t, time.Millisecond, func(s *simulated) {
+		s.subscribeAsGoRedis(2)
+		s.beginPipeline(time.Second)
+		time.AfterFunc(100*time.Millisecond, func() {
+			s.Net.SetTap(func(r simnet.Request) bool { return rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
+		})
+		if took := s.slowestDuringStop("INCR k")[0]; took > 100*time.Millisecond {
+			s.t.Errorf("a write took %v", took)
 		}
 	})
 }
@@ -358,7 +410,8 @@ func TestWritesOutlastASlowSwitch(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 		defer cancel()
-		s.servers[0].handler.Load().PauseForSwitch(ctx, sentinel.UnknownSubscribers, slowSwitch, 250*time.Millisecond)
+		unknown := func() sentinel.Subscribers { return sentinel.UnknownSubscribers }
+		s.servers[0].handler.Load().PauseForSwitch(ctx, unknown, slowSwitch, 250*time.Millisecond)
 		if n := unanswered.Load(); n > 0 {
 			s.t.Errorf("%d writes have no reply after the handover", n)
 		}

@@ -85,7 +85,7 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 	}
 	subscribers := NoSubscribers
 	if s.deps.PauseWrites != nil {
-		subscribers = s.clusterSubscribers(ctx, r)
+		subscribers = s.clusterSubscribers(ctx, r, UnknownSubscribers)
 	}
 	if subscribers == NoSubscribers {
 		switchMaster(ctx)
@@ -96,7 +96,9 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 	if end, stopping := parent.Deadline(); stopping {
 		limit = min(limit, time.Until(end)*2/3) // The rest is for the commands that run when the node closes.
 	}
+	var following sync.WaitGroup
+	defer following.Wait()
 	paused, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
-	s.deps.PauseWrites(paused, subscribers, switchMaster, switchTime)
+	s.deps.PauseWrites(paused, s.followSubscribers(paused, r, subscribers, &following), switchMaster, switchTime)
 }

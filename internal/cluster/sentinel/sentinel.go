@@ -78,7 +78,7 @@ type Deps struct {
 	// Subscribers classifies the subscribers of the Sentinel port. It is nil without that port.
 	Subscribers func() Subscribers
 	// PauseWrites calls switchMaster and waits for switchTime, while no repeatable write runs. It is nil without a Sentinel port.
-	PauseWrites func(ctx context.Context, subscribers Subscribers, switchMaster func(context.Context), switchTime time.Duration)
+	PauseWrites func(ctx context.Context, subscribers func() Subscribers, switchMaster func(context.Context), switchTime time.Duration)
 }
 
 // Service runs on every node, because a node without a Sentinel port can lead the meta group.

@@ -3,8 +3,10 @@ package sentinel
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 )
 
@@ -21,8 +23,12 @@ const (
 	UnknownSubscribers
 )
 
-// subscribersTimeout limits the question for subscribers. It covers a round trip between distant sites.
-const subscribersTimeout = 300 * time.Millisecond
+const (
+	// subscribersTimeout limits the question for subscribers. It covers a round trip between distant sites.
+	subscribersTimeout = 300 * time.Millisecond
+	// subscribersPoll is the pause between two such questions during a handover.
+	subscribersPoll = 20 * time.Millisecond
+)
 
 // Late copy: it only reads.
 var subscribersRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscribers)
@@ -35,9 +41,23 @@ func (s *Service) localSubscribers() Subscribers {
 	return s.deps.Subscribers()
 }
 
-// clusterSubscribers returns the highest class of all Sentinel ports. A node that gives no answer, as one before release
-// 1.8.0, has UnknownSubscribers.
-func (s *Service) clusterSubscribers(ctx context.Context, r Record) Subscribers {
+// followSubscribers returns a function that reports the highest class so far, starting from first. A client can subscribe
+// while the master waits for running writes, so this node asks again until ctx ends.
+func (s *Service) followSubscribers(ctx context.Context, r Record, first Subscribers, group *sync.WaitGroup) func() Subscribers {
+	var highest atomic.Uint64
+	highest.Store(uint64(first))
+	group.Go(func() {
+		for class := first; class != UnknownSubscribers && clock.Pause(ctx, subscribersPoll); {
+			class = max(class, s.clusterSubscribers(ctx, r, NoSubscribers)) // A late answer must not widen the pause.
+			highest.Store(uint64(class))
+		}
+	})
+	return func() Subscribers { return Subscribers(highest.Load()) }
+}
+
+// clusterSubscribers returns the highest class of all Sentinel ports. It assumes the class unanswered for a node that gives
+// no answer, as one before release 1.8.0.
+func (s *Service) clusterSubscribers(ctx context.Context, r Record, unanswered Subscribers) Subscribers {
 	highest := s.localSubscribers()
 	if highest == UnknownSubscribers {
 		return highest
@@ -49,7 +69,7 @@ func (s *Service) clusterSubscribers(ctx context.Context, r Record) Subscribers 
 			continue
 		}
 		asking.Go(func() {
-			class := UnknownSubscribers
+			class := unanswered
 			if answer, err := subscribersRPC.CallWithin(ctx, s.endpoint, id, subscribersTimeout, rpc.Empty{}); err == nil {
 				class = Subscribers(answer)
 			}
