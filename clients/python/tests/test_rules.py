@@ -731,6 +731,15 @@ class NoThreads(unittest.TestCase):
         self.assertEqual(len(server.received("UNLOCK")), 1)
 
 
+class ThreadEvents(unittest.TestCase):
+    def test_a_wait_looks_for_a_missed_signal_soon_and_then_rarely(self) -> None:
+        with mock.patch("kahuna._runtime.threading") as threads, mock.patch.object(_clock, "now", return_value=0.0):
+            self.assertFalse(run_blocking(ThreadRuntime().event().wait(600)))
+        waits = [call.kwargs["timeout"] for call in threads.Lock().acquire.call_args_list if call.kwargs]
+        self.assertEqual(waits[:3], [0.05, 3, 3])
+        self.assertAlmostEqual(sum(waits), 600)
+
+
 class Blocks(unittest.TestCase):
     @simulated
     async def test_a_block_ends_its_own_hold_in_any_task(self, client: Client, server: Server) -> None:

@@ -28,6 +28,9 @@ T = TypeVar("T")
 _WAIT_MAX = 3600.0
 # How often a waiting thread runs. Only then does it get an exception that no signal announces, as from interrupt_main.
 _THREAD_WAKE_INTERVAL = 3.0
+# The first such interval of a wait. Python handles a signal that arrives just before a thread blocks only after the
+# wait. That is likeliest when the thread has just woken another one, which can preempt it there.
+_THREAD_FIRST_WAKE = 0.05
 
 
 class Event(Protocol):
@@ -144,12 +147,14 @@ class _ThreadEvent:
         deadline = _clock.now() + left
         waiter = threading.Lock()
         waiter.acquire()
+        interval = _THREAD_FIRST_WAKE
         try:
             self._waiters[waiter] = True
             while not self._set and left > 0:
-                waiter.acquire(timeout=min(left, _THREAD_WAKE_INTERVAL))
+                waiter.acquire(timeout=min(left, interval))
                 # The clock covers a paused process. Counting covers a clock that a program's tests have frozen.
-                left = min(left - _THREAD_WAKE_INTERVAL, deadline - _clock.now())
+                left = min(left - interval, deadline - _clock.now())
+                interval = _THREAD_WAKE_INTERVAL
         finally:
             self._waiters.pop(waiter, False)
         return self._set
