@@ -29,6 +29,7 @@ import redis.asyncio
 import kahuna
 from kahuna import _connection
 from kahuna._connection import Endpoint, ThreadConnection
+from kahuna._multiplexer import Multiplexer
 from kahuna._runtime import run_blocking
 
 ADDR = os.environ["KAHUNA_ADDR"]
@@ -684,6 +685,23 @@ class Watches(unittest.TestCase):
         self.threads.submit(interrupt)
         with mock.patch("kahuna._runtime._THREAD_WAKE_INTERVAL", 0.05):
             self.assertRaises(KeyboardInterrupt, next, self.client.watch(self.name))
+
+    def test_a_signal_handler_can_watch_while_its_thread_begins_a_watch(self) -> None:
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        add = Multiplexer.add
+        commits = []
+
+        def interrupted_add(*args) -> None:
+            patch.stop()
+            commits.append(next(self.client.watch(self.name, since=since)))
+            add(*args)
+
+        patch = mock.patch.object(Multiplexer, "add", interrupted_add)
+        patch.start()
+        self.addCleanup(patch.stop)
+        commits.append(self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE))
+        self.assertEqual([commit.changes[0].text for commit in commits], ["1", "1"])
 
     def test_an_exception_during_the_start_of_the_thread_reaches_the_caller(self) -> None:
         since = self.client.timestamp()

@@ -4,6 +4,7 @@ import contextlib
 import copy
 import math
 import threading
+from collections.abc import Hashable
 from typing import Any
 
 from . import _clock
@@ -92,6 +93,7 @@ class WatchingPool(Pool):
         self._multiplexer: Multiplexer | None = None  # the last one that was started
         self._watch_mutex = threading.RLock()  # guards that field, and is the mutex of each multiplexer
         self._start: _Start | None = None  # the last one
+        self._awaiting: set[Hashable] = set()  # the threads or tasks in await_page
 
     def after_fork(self) -> None:
         inherited = self._multiplexer
@@ -117,6 +119,16 @@ class WatchingPool(Pool):
         """Return the next page of a cursor. With fresh, a new multiplexer prefers a new connection."""
         scope.check()
         self.attach()
+        caller = self.runtime.caller()
+        if caller in self._awaiting:  # a signal handler, whose thread may hold the mutex that the multiplexer needs
+            raise MustPollError
+        try:
+            self._awaiting.add(caller)
+            return await self._request_page(cursor, scope, fresh)
+        finally:
+            self._awaiting.discard(caller)
+
+    async def _request_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
         request = PageRequest(cursor, self.runtime.event())
         multiplexer = None
         unwatch = scope.on_end(lambda _: request.done.set())
