@@ -49,7 +49,7 @@ func (s *Sentinel) Subscribers() sentinel.Subscribers {
 		if client.pubsub.total() == 0 {
 			continue
 		}
-		if library := client.info.library(); resendsAtSwitch(library) && !isGoRedis(library) {
+		if client.info.library() == "" {
 			return sentinel.UnknownSubscribers
 		}
 		class = sentinel.KnownSubscribers

@@ -30,17 +30,19 @@ func resendsAtSwitch(library string) bool {
 }
 
 // readsRepliesAtSwitch reports whether a library still reads its replies after an announcement, and so needs no pause.
-// ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies.
-func readsRepliesAtSwitch(library string) bool { return baseLibrary(library) == "ioredis" }
+//
+// ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies. node-redis sends
+// nothing more, and reads until it has asked a Sentinel again. A paused write could resume just then, and be repeated.
+func readsRepliesAtSwitch(library string) bool {
+	base := baseLibrary(library)
+	return base == "ioredis" || base == "node-redis"
+}
 
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
 
-// mayBeGoRedis reports whether the client can be go-redis 9. An option or an ACL can suppress its name, but it always
-// begins with HELLO. Any goroutine may call it.
-func (s *Session) mayBeGoRedis() bool {
-	library := s.info.library()
-	return isGoRedis(library) || library == "" && s.info.beganWithHello.Load()
-}
+// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option or an ACL can suppress the name
+// of that library, but it always begins with HELLO. Any goroutine may call it.
+func (s *Session) isAnonymous() bool { return s.info.library() == "" && !s.info.beganWithHello.Load() }
 
 // baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
 func baseLibrary(library string) string {

@@ -48,8 +48,8 @@ type switchPause struct {
 	subscribers atomic.Pointer[func() sentinel.Subscribers]
 }
 
-// goRedisOnly reports whether no other library among the subscribers repeats its writes.
-func (p *switchPause) goRedisOnly() bool {
+// allNamed reports whether every subscriber has named its library.
+func (p *switchPause) allNamed() bool {
 	subscribers := p.subscribers.Load()
 	return subscribers != nil && (*subscribers)() == sentinel.KnownSubscribers
 }
@@ -98,11 +98,11 @@ func (all runningPipelines) await(ctx context.Context) {
 // It waits once more if a new subscriber has widened the pause meanwhile.
 func (h *Handler) awaitPipelines(ctx context.Context, except runningPipelines) (overdue int) {
 	for {
-		goRedisOnly := h.switchPause.goRedisOnly()
+		allNamed := h.switchPause.allNamed()
 		running := h.runningPipelines(except)
 		running.await(ctx)
 		clock.Pause(ctx, settleTime)
-		if h.switchPause.goRedisOnly() == goRedisOnly {
+		if h.switchPause.allNamed() == allNamed {
 			return len(running)
 		}
 	}
@@ -148,7 +148,7 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
-	if s.h.switchPause.goRedisOnly() && !s.mayBeGoRedis() {
+	if s.h.switchPause.allNamed() && s.isAnonymous() {
 		return false
 	}
 	local := s.admission.s == nil

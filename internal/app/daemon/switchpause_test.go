@@ -132,7 +132,7 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 			"GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
 			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT UNPAUSE",
 			"CLIENT SETINFO LIB-NAME ioredis(kahuna);INCR own", "CLIENT SETINFO LIB-NAME jedis;INCR other",
-			"CLIENT SETINFO LIB-NAME ioredis;INCR reads",
+			"CLIENT SETINFO LIB-NAME ioredis;INCR reads", "CLIENT SETINFO LIB-NAME node-redis;INCR reads",
 		}
 		for i, took := range s.slowestDuringStop(scripts...) {
 			if paused := took > 100*time.Millisecond; paused != (i < 2) || took > 400*time.Millisecond {
@@ -156,7 +156,7 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	}
 }
 
-// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither do go-redis 8 and, with an option, node-redis.
+// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither does go-redis 8.
 func TestSwitchPausesOtherLibrariesOnlyForUnknownSubscribers(t *testing.T) {
 	const goRedis = "go-redis(,go1.26)"
 	for name, c := range map[string]struct {
@@ -165,7 +165,7 @@ func TestSwitchPausesOtherLibrariesOnlyForUnknownSubscribers(t *testing.T) {
 	}{
 		"go-redis and Jedis":      {map[int]string{0: "jedis", 2: goRedis}, false},
 		"no name at another node": {map[int]string{0: goRedis, 1: "", 2: goRedis}, true},
-		"node-redis":              {map[int]string{0: "node-redis", 2: goRedis}, true},
+		"node-redis and ioredis":  {map[int]string{0: "node-redis", 2: "ioredis"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMaster(t, time.Millisecond, func(s *simulated) {
@@ -314,6 +314,25 @@ func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
 			s.t.Errorf("the handover took %v", took)
 		}
 	})
+}
+
+func TestSwitchWaitsForTheWritesOfLibrariesThatItDoesNotPause(t *testing.T) {
+	for _, library := range []string{"node-redis", "ioredis"} {
+		withMaster(t, time.Millisecond, func(s *simulated) {
+			name := "CLIENT SETINFO LIB-NAME " + library
+			events := s.dialSentinel(2)
+			events.do(name, "SUBSCRIBE +switch-master")
+			go io.Copy(io.Discard, events.in)
+			s.keep(1, "BEGIN PESSIMISTIC", "GET k")
+			fmt.Fprint(s.keep(0, name), "INCR k\r\n") // It waits for a second behind the transaction.
+			time.Sleep(10 * time.Millisecond)
+			began := time.Now()
+			s.servers[0].HandOverMaster(s.t.Context())
+			if took := time.Since(began); took < time.Second {
+				s.t.Errorf("the handover beside %s took only %v", library, took)
+			}
+		})
+	}
 }
 
 func (s *simulated) subscribeAsGoRedis(node int) {

@@ -17,9 +17,9 @@ type Subscribers uint64
 const (
 	// NoSubscribers means that no client receives the announcement.
 	NoSubscribers Subscribers = iota
-	// KnownSubscribers means that each subscriber that repeats its writes is go-redis 9, whose connections the master recognizes.
+	// KnownSubscribers means that each subscriber has named its library, so the master recognizes the connections to pause.
 	KnownSubscribers
-	// UnknownSubscribers means that a subscriber may repeat the writes of a connection that the master cannot recognize.
+	// UnknownSubscribers means that a subscriber has no name, and may repeat the writes of any connection without one.
 	UnknownSubscribers
 )
 
