@@ -120,6 +120,7 @@ func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 	if why == acl.Allowed || a.probesForCluster(row, args) || namesOwnClient(row, args) {
 		return ""
 	}
+	a.s.noteRefusal(row, args)
 	a.logPermissionDenied(why, a.logContext(), row, args[at])
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
 }

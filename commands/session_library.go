@@ -40,9 +40,34 @@ func readsRepliesAtSwitch(library string) bool {
 
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
 
-// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option or an ACL can suppress the name
-// of that library, but it always begins with HELLO. Any goroutine may call it.
-func (s *Session) isAnonymous() bool { return s.info.library() == "" && !s.info.beganWithHello.Load() }
+// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option can suppress the name of that
+// library, but it always begins with HELLO in lower case. Any goroutine may call it.
+func (s *Session) isAnonymous() bool {
+	return s.declaredLibrary() == "" && !s.info.beganWithHello.Load()
+}
+
+// declaredLibrary returns the name that the client has sent with CLIENT SETINFO, even if its user may not run that
+// command. Any goroutine may call it.
+func (s *Session) declaredLibrary() string {
+	library := s.info.library()
+	if refused := s.info.refusedLibrary.Load(); library == "" && refused != nil {
+		return *refused
+	}
+	return library
+}
+
+// noteRefusal records the library's name if the command that an ACL has refused sets it.
+func (s *Session) noteRefusal(row *command.Row, args [][]byte) {
+	if namesLibrary(row, args) && len(args[3]) <= s.h.Limits.NameBytes {
+		library := string(args[3])
+		s.info.refusedLibrary.Store(&library)
+	}
+}
+
+// namesLibrary reports whether a command is CLIENT SETINFO LIB-NAME.
+func namesLibrary(row *command.Row, args [][]byte) bool {
+	return row.FullName() == "client|setinfo" && command.EqualFold(args[2], "LIB-NAME")
+}
 
 // baseLibrary returns a name of CLIENT SETINFO without the details in parentheses.
 func baseLibrary(library string) string {
@@ -58,7 +83,7 @@ func isOwnClient(library string) bool {
 // namesOwnClient reports whether a command is the CLIENT SETINFO of one of Kahuna's clients. It needs no permission,
 // because the rules of existing users do not expect it.
 func namesOwnClient(row *command.Row, args [][]byte) bool {
-	return row.FullName() == "client|setinfo" && command.EqualFold(args[2], "LIB-NAME") && isOwnClient(string(args[3]))
+	return namesLibrary(row, args) && isOwnClient(string(args[3]))
 }
 
 // noteLibrary records that the client is a library. name is "" unless it has named itself.
@@ -75,6 +100,6 @@ func (s *Session) detectLibrary(command []byte) {
 	}
 	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
 		s.noteLibrary("")
-		s.info.beganWithHello.Store(strings.EqualFold(string(command), "HELLO"))
+		s.info.beganWithHello.Store(string(command) == "hello")
 	}
 }

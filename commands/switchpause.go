@@ -152,12 +152,12 @@ func (s *Session) mayResendAtSwitch() bool {
 		return false
 	}
 	local := s.admission.s == nil
-	return !local && !s.Conn.Cluster && resendsAtSwitch(s.info.library())
+	return !local && !s.Conn.Cluster && resendsAtSwitch(s.declaredLibrary())
 }
 
 // needsSwitchPause reports whether the current pause applies to the session's writes.
 func (s *Session) needsSwitchPause() bool {
-	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.info.library()) && !s.sentInline()
+	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.declaredLibrary()) && !s.sentInline()
 }
 
 // beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
@@ -169,7 +169,7 @@ func (s *Session) beginsWriting(x *execution, row *command.Row) bool {
 		return x.followed || s.truncated()
 	case s.txn.multi != nil && row.Name != "exec":
 		return false
-	case row.Name == "exec" && isGoRedis(s.info.library()): // It would fail a paused EXEC, and repeats none.
+	case row.Name == "exec" && isGoRedis(s.declaredLibrary()): // It would fail a paused EXEC, and repeats none.
 		return false
 	}
 	return s.mayWrite(row, x.args) && !isRenewal(row)

@@ -142,6 +142,25 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 	})
 }
 
+func TestSwitchKnowsALibraryThatMayNotNameItself(t *testing.T) {
+	for library, wantsPause := range map[string]bool{"node-redis": false, "go-redis(,go1.26)": true} {
+		withMaster(t, time.Millisecond, func(s *simulated) {
+			s.onSwitch(2)
+			c := s.keep(0, "ACL SETUSER app on >secret +@write ~*", "AUTH app secret")
+			if failure := firstError(c.try("CLIENT SETINFO LIB-NAME " + library)[0]); !strings.HasPrefix(failure, "NOPERM") {
+				s.t.Fatalf("CLIENT SETINFO failed with %q, want NOPERM", failure)
+			}
+			go s.servers[0].HandOverMaster(s.t.Context())
+			time.Sleep(30 * time.Millisecond)
+			began := time.Now()
+			c.want(1, "INCR k")
+			if took := time.Since(began); (took > 100*time.Millisecond) != wantsPause {
+				s.t.Errorf("a write of %s took %v", library, took)
+			}
+		})
+	}
+}
+
 func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	for _, answers := range []bool{true, false} {
@@ -178,9 +197,9 @@ func TestSwitchPausesOtherLibrariesOnlyForUnknownSubscribers(t *testing.T) {
 					events.do("SUBSCRIBE +switch-master")
 					go io.Copy(io.Discard, events.in)
 				}
-				scripts := []string{"INCR plain", "incr lower", "PING;INCR pinged", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
+				scripts := []string{"INCR plain", "incr lower", "PING;INCR pinged", "HELLO 2;INCR upper", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
 				for i, took := range s.slowestDuringStop(scripts...) {
-					if paused := took > 100*time.Millisecond; paused != (i > 2 || c.pausesAll) {
+					if paused := took > 100*time.Millisecond; paused != (i > 3 || c.pausesAll) {
 						t.Errorf("%s took %v", scripts[i], took)
 					}
 				}
