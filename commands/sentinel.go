@@ -42,19 +42,15 @@ func NewSentinel(h *Handler, nodeID string, await func(context.Context) *sentine
 	return s
 }
 
-// Subscribers classifies the clients that have a subscription.
+// Subscribers returns the kinds of the clients that have a subscription.
 func (s *Sentinel) Subscribers() sentinel.Subscribers {
-	class := sentinel.NoSubscribers
+	all := sentinel.NoSubscribers
 	for _, client := range s.clients.all() {
-		if client.pubsub.total() == 0 {
-			continue
+		if client.pubsub.total() > 0 {
+			all |= client.subscriberKind()
 		}
-		if client.info.library() == "" {
-			return sentinel.UnknownSubscribers
-		}
-		class = sentinel.KnownSubscribers
 	}
-	return class
+	return all
 }
 
 // Announce publishes a switch of the master.

@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/sentinel"
+	"kahuna/internal/redis/pubsub"
 )
 
 // A library that times out may send its write again, and the protocol does not carry its timeout. So a library waits out
@@ -36,6 +38,20 @@ func resendsAtSwitch(library string) bool {
 func readsRepliesAtSwitch(library string) bool {
 	base := baseLibrary(library)
 	return base == "ioredis" || base == "node-redis"
+}
+
+// subscriberKind classifies a subscriber of the Sentinel port. An option can suppress the name of node-redis, but that
+// library subscribes only to patterns, whereas go-redis subscribes to channels. Any goroutine may call it.
+func (s *Session) subscriberKind() sentinel.Subscribers {
+	library := baseLibrary(s.info.library())
+	hasOnlyPatterns := s.pubsub.counts[pubsub.Channel].Load() == 0
+	switch {
+	case library == "node-redis", library == "" && hasOnlyPatterns:
+		return sentinel.LingeringSubscriber
+	case library == "":
+		return sentinel.UnnamedSubscriber
+	}
+	return sentinel.NamedSubscriber
 }
 
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
@@ -92,13 +108,16 @@ func (s *Session) noteLibrary(name string) {
 	s.Work.Writer.SetGrace(getsGrace(name))
 }
 
+// isLowerCase reports whether a command's name begins in lower case, as those of go-redis's methods do.
+func isLowerCase(command []byte) bool { return command[0] >= 'a' }
+
 // detectLibrary looks at the commands of a client until one reveals a library. go-redis before version 9 and
 // redis-rb 4 have no handshake, but send their commands in lower case.
 func (s *Session) detectLibrary(command []byte) {
 	if s.isLibrary || len(command) == 0 {
 		return
 	}
-	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
+	if string(command) == "HELLO" || string(command) == "PING" || isLowerCase(command) {
 		s.noteLibrary("")
 		s.info.beganWithHello.Store(string(command) == "hello")
 	}

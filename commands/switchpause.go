@@ -44,14 +44,14 @@ type switchPause struct {
 	pause
 	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
-	// subscribers classifies the subscribers of the last pause. It is nil before the first.
+	// subscribers returns the subscribers of the last pause. It is nil before the first.
 	subscribers atomic.Pointer[func() sentinel.Subscribers]
 }
 
-// allNamed reports whether every subscriber has named its library.
-func (p *switchPause) allNamed() bool {
+// has reports whether the last pause has seen a kind of subscriber.
+func (p *switchPause) has(kind sentinel.Subscribers) bool {
 	subscribers := p.subscribers.Load()
-	return subscribers != nil && (*subscribers)() == sentinel.KnownSubscribers
+	return subscribers != nil && (*subscribers)().Has(kind)
 }
 
 // writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
@@ -98,18 +98,18 @@ func (all runningPipelines) await(ctx context.Context) {
 // It waits once more if a new subscriber has widened the pause meanwhile.
 func (h *Handler) awaitPipelines(ctx context.Context, except runningPipelines) (overdue int) {
 	for {
-		allNamed := h.switchPause.allNamed()
+		hadUnnamed := h.switchPause.has(sentinel.UnnamedSubscriber)
 		running := h.runningPipelines(except)
 		running.await(ctx)
 		clock.Pause(ctx, settleTime)
-		if h.switchPause.allNamed() == allNamed {
+		if h.switchPause.has(sentinel.UnnamedSubscriber) == hadUnnamed {
 			return len(running)
 		}
 	}
 }
 
 // PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
-// paused writes have ended. The class of the subscribers may rise meanwhile. ctx must have a deadline, and calls must not overlap.
+// paused writes have ended. The set of subscribers may grow meanwhile. ctx must have a deadline, and calls must not overlap.
 func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
 	p := h.switchPause
 	p.subscribers.Store(&subscribers)
@@ -148,16 +148,18 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
-	if s.h.switchPause.allNamed() && s.isAnonymous() {
+	if s.isAnonymous() && !s.h.switchPause.has(sentinel.UnnamedSubscriber) {
 		return false
 	}
 	local := s.admission.s == nil
 	return !local && !s.Conn.Cluster && resendsAtSwitch(s.declaredLibrary())
 }
 
-// needsSwitchPause reports whether the current pause applies to the session's writes.
-func (s *Session) needsSwitchPause() bool {
-	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.declaredLibrary()) && !s.sentInline()
+// needsSwitchPause reports whether the current pause applies to a write of the session. The pause protects go-redis
+// but endangers node-redis. If an anonymous connection can be either, the case of the command's name decides.
+func (s *Session) needsSwitchPause(name []byte) bool {
+	mayBeNodeRedis := s.isAnonymous() && s.h.switchPause.has(sentinel.LingeringSubscriber) && !isLowerCase(name)
+	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.declaredLibrary()) && !mayBeNodeRedis && !s.sentInline()
 }
 
 // beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
@@ -193,7 +195,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.needsSwitchPause() {
+	if !p.on.Load() || !s.needsSwitchPause(x.args[0]) {
 		return false
 	}
 	s.pipeline.end()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -161,51 +162,99 @@ func TestSwitchKnowsALibraryThatMayNotNameItself(t *testing.T) {
 	}
 }
 
+// A node that does not answer can have subscribers of go-redis 8 and of node-redis.
 func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	for _, answers := range []bool{true, false} {
 		withMaster(t, time.Millisecond, func(s *simulated) {
 			s.dialSentinel(2).do(askMaster)
 			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
-			took := s.slowestDuringStop("INCR k")[0]
-			if paused := took > 100*time.Millisecond; paused == answers {
-				s.t.Errorf("the other nodes answer: %v; a write took %v", answers, took)
+			took := s.slowestDuringStop("incr lower", "INCR upper")
+			if paused := took[0] > 100*time.Millisecond; paused == answers || took[1] > 100*time.Millisecond {
+				s.t.Errorf("the other nodes answer: %v; the writes took %v", answers, took)
 			}
 		})
 	}
 }
 
-// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither does go-redis 8.
-func TestSwitchPausesOtherLibrariesOnlyForUnknownSubscribers(t *testing.T) {
-	const goRedis = "go-redis(,go1.26)"
+// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither do go-redis 8, and node-redis with disableClientInfo.
+func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
+	const (
+		goRedis8         = "subscribe +switch-master"
+		goRedis9         = "CLIENT SETINFO LIB-NAME go-redis(,go1.26);" + goRedis8
+		ioredis          = "CLIENT SETINFO LIB-NAME ioredis;" + goRedis8
+		unnamedNodeRedis = "PSUBSCRIBE switch-master [-+]sdown"
+		nodeRedis        = "CLIENT SETINFO LIB-NAME node-redis;" + unnamedNodeRedis
+		lettuce          = "CLIENT SETINFO LIB-NAME Lettuce;PSUBSCRIBE *"
+	)
 	for name, c := range map[string]struct {
-		libraries map[int]string // of the subscriber at each node
-		pausesAll bool
+		subscribers              map[int]string // by node
+		pausesLower, pausesUpper bool
 	}{
-		"go-redis and Jedis":      {map[int]string{0: "jedis", 2: goRedis}, false},
-		"no name at another node": {map[int]string{0: goRedis, 1: "", 2: goRedis}, true},
-		"node-redis and ioredis":  {map[int]string{0: "node-redis", 2: "ioredis"}, false},
+		"go-redis 9 and ioredis":            {map[int]string{0: ioredis, 2: goRedis9}, false, false},
+		"node-redis":                        {map[int]string{2: nodeRedis}, false, false},
+		"unnamed node-redis":                {map[int]string{2: unnamedNodeRedis}, false, false},
+		"go-redis 8 at another node":        {map[int]string{0: goRedis9, 1: goRedis8, 2: lettuce}, true, true},
+		"go-redis 8 and node-redis":         {map[int]string{0: goRedis8, 2: nodeRedis}, true, false},
+		"go-redis 8 and unnamed node-redis": {map[int]string{1: unnamedNodeRedis, 2: goRedis8}, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMaster(t, time.Millisecond, func(s *simulated) {
 				s.dialSentinel(0).do(askMaster) // It has no name, but does not subscribe.
-				for node, library := range c.libraries {
+				for node, script := range c.subscribers {
 					events := s.dialSentinel(node)
-					if library != "" {
-						events.do("CLIENT SETINFO LIB-NAME " + library)
-					}
-					events.do("SUBSCRIBE +switch-master")
+					events.do(strings.Split(script, ";")...)
 					go io.Copy(io.Discard, events.in)
 				}
-				scripts := []string{"INCR plain", "incr lower", "PING;INCR pinged", "HELLO 2;INCR upper", "hello 2;INCR unnamed", "CLIENT SETINFO LIB-NAME go-redis;INCR named"}
+				wantsPause := map[string]bool{
+					"incr lower":           c.pausesLower,
+					"INCR upper":           c.pausesUpper,
+					"PING;INCR pinged":     c.pausesUpper,
+					"HELLO 2;INCR greeted": c.pausesUpper,
+					"hello 2;INCR unnamed": true,
+					"CLIENT SETINFO LIB-NAME go-redis;INCR named": true,
+				}
+				scripts := slices.Sorted(maps.Keys(wantsPause))
 				for i, took := range s.slowestDuringStop(scripts...) {
-					if paused := took > 100*time.Millisecond; paused != (i > 3 || c.pausesAll) {
+					if paused := took > 100*time.Millisecond; paused != wantsPause[scripts[i]] {
 						t.Errorf("%s took %v", scripts[i], took)
 					}
 				}
 			})
 		})
 	}
+}
+
+// Like node-redis, each client sends nothing after the announcement, and closes its connection some time later.
+func TestSwitchLeavesNoWriteOfALingeringClientUnanswered(t *testing.T) {
+	withMaster(t, 5*time.Millisecond, func(s *simulated) {
+		switched := s.onSwitch(1)
+		events := s.dialSentinel(2)
+		events.do("PSUBSCRIBE [-+]sdown")
+		go io.Copy(io.Discard, events.in)
+		var writers sync.WaitGroup
+		for lingers := 100 * time.Millisecond; lingers < 400*time.Millisecond; lingers += 5 * time.Millisecond {
+			c, key := s.dial(0), fmt.Sprint("k", lingers)
+			var announced atomic.Bool
+			writers.Go(func() {
+				<-switched
+				announced.Store(true)
+				time.Sleep(lingers)
+				c.Close()
+			})
+			writers.Go(func() {
+				completed := 0
+				for !announced.Load() && firstError(c.try("INCR " + key)[0]) == "" {
+					completed++
+				}
+				time.Sleep(2 * time.Second)
+				s.dial(1).want(completed, "GET "+key)
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		s.servers[0].HandOverMaster(s.t.Context())
+		writers.Wait()
+	})
 }
 
 // A write waits for a second behind a hung transaction.
@@ -448,8 +497,8 @@ func TestWritesOutlastASlowSwitch(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 		defer cancel()
-		unknown := func() sentinel.Subscribers { return sentinel.UnknownSubscribers }
-		s.servers[0].handler.Load().PauseForSwitch(ctx, unknown, slowSwitch, 250*time.Millisecond)
+		unnamed := func() sentinel.Subscribers { return sentinel.UnnamedSubscriber }
+		s.servers[0].handler.Load().PauseForSwitch(ctx, unnamed, slowSwitch, 250*time.Millisecond)
 		if n := unanswered.Load(); n > 0 {
 			s.t.Errorf("%d writes have no reply after the handover", n)
 		}

@@ -85,7 +85,7 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 	}
 	subscribers := NoSubscribers
 	if s.deps.PauseWrites != nil {
-		subscribers = s.clusterSubscribers(ctx, r, UnknownSubscribers)
+		subscribers = s.clusterSubscribers(ctx, r, allSubscribers)
 	}
 	if subscribers == NoSubscribers {
 		switchMaster(ctx)

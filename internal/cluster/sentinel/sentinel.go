@@ -75,7 +75,7 @@ type Deps struct {
 	Serving func() bool
 	// OnSwitch receives the old and the new address of the master. It must not block.
 	OnSwitch func(from, to string)
-	// Subscribers classifies the subscribers of the Sentinel port. It is nil without that port.
+	// Subscribers returns the subscribers of the Sentinel port. It is nil without that port.
 	Subscribers func() Subscribers
 	// PauseWrites calls switchMaster and waits for switchTime, while no repeatable write runs. It is nil without a Sentinel port.
 	PauseWrites func(ctx context.Context, subscribers func() Subscribers, switchMaster func(context.Context), switchTime time.Duration)
