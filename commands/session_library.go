@@ -108,16 +108,13 @@ func (s *Session) noteLibrary(name string) {
 	s.Work.Writer.SetGrace(getsGrace(name))
 }
 
-// isLowerCase reports whether a command's name begins in lower case, as those of go-redis's methods do.
-func isLowerCase(command []byte) bool { return command[0] >= 'a' }
-
 // detectLibrary looks at the commands of a client until one reveals a library. go-redis before version 9 and
 // redis-rb 4 have no handshake, but send their commands in lower case.
 func (s *Session) detectLibrary(command []byte) {
 	if s.isLibrary || len(command) == 0 {
 		return
 	}
-	if string(command) == "HELLO" || string(command) == "PING" || isLowerCase(command) {
+	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
 		s.noteLibrary("")
 		s.info.beganWithHello.Store(string(command) == "hello")
 	}

@@ -155,10 +155,10 @@ func (s *Session) mayResendAtSwitch() bool {
 	return !local && !s.Conn.Cluster && resendsAtSwitch(s.declaredLibrary())
 }
 
-// needsSwitchPause reports whether the current pause applies to a write of the session. The pause protects go-redis
-// but endangers node-redis. If an anonymous connection can be either, the case of the command's name decides.
-func (s *Session) needsSwitchPause(name []byte) bool {
-	mayBeNodeRedis := s.isAnonymous() && s.h.switchPause.has(sentinel.LingeringSubscriber) && !isLowerCase(name)
+// needsSwitchPause reports whether the current pause applies to the session's writes. The pause protects go-redis, but
+// can make node-redis repeat a write. So an anonymous connection that can be either is not paused.
+func (s *Session) needsSwitchPause() bool {
+	mayBeNodeRedis := s.isAnonymous() && s.h.switchPause.has(sentinel.LingeringSubscriber)
 	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.declaredLibrary()) && !mayBeNodeRedis && !s.sentInline()
 }
 
@@ -195,7 +195,7 @@ func (s *Session) waitForSwitch(x *execution, row *command.Row) bool {
 	}
 	// PauseForSwitch sets the pause and then looks for pipelines. This is the reverse order, so one side sees the other.
 	s.pipeline.begin()
-	if !p.on.Load() || !s.needsSwitchPause(x.args[0]) {
+	if !p.on.Load() || !s.needsSwitchPause() {
 		return false
 	}
 	s.pipeline.end()

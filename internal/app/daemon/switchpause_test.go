@@ -162,14 +162,14 @@ func TestSwitchKnowsALibraryThatMayNotNameItself(t *testing.T) {
 	}
 }
 
-// A node that does not answer can have subscribers of go-redis 8 and of node-redis.
+// A node that does not answer can have subscribers of go-redis and of node-redis.
 func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	for _, answers := range []bool{true, false} {
 		withMaster(t, time.Millisecond, func(s *simulated) {
 			s.dialSentinel(2).do(askMaster)
 			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
-			took := s.slowestDuringStop("incr lower", "INCR upper")
+			took := s.slowestDuringStop("CLIENT SETINFO LIB-NAME go-redis;incr named", "incr unnamed")
 			if paused := took[0] > 100*time.Millisecond; paused == answers || took[1] > 100*time.Millisecond {
 				s.t.Errorf("the other nodes answer: %v; the writes took %v", answers, took)
 			}
@@ -188,15 +188,15 @@ func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 		lettuce          = "CLIENT SETINFO LIB-NAME Lettuce;PSUBSCRIBE *"
 	)
 	for name, c := range map[string]struct {
-		subscribers              map[int]string // by node
-		pausesLower, pausesUpper bool
+		subscribers     map[int]string // by node
+		pausesAnonymous bool
 	}{
-		"go-redis 9 and ioredis":            {map[int]string{0: ioredis, 2: goRedis9}, false, false},
-		"node-redis":                        {map[int]string{2: nodeRedis}, false, false},
-		"unnamed node-redis":                {map[int]string{2: unnamedNodeRedis}, false, false},
-		"go-redis 8 at another node":        {map[int]string{0: goRedis9, 1: goRedis8, 2: lettuce}, true, true},
-		"go-redis 8 and node-redis":         {map[int]string{0: goRedis8, 2: nodeRedis}, true, false},
-		"go-redis 8 and unnamed node-redis": {map[int]string{1: unnamedNodeRedis, 2: goRedis8}, true, false},
+		"go-redis 9 and ioredis":            {map[int]string{0: ioredis, 2: goRedis9}, false},
+		"node-redis":                        {map[int]string{2: nodeRedis}, false},
+		"unnamed node-redis":                {map[int]string{2: unnamedNodeRedis}, false},
+		"go-redis 8 at another node":        {map[int]string{0: goRedis9, 1: goRedis8, 2: lettuce}, true},
+		"go-redis 8 and node-redis":         {map[int]string{0: goRedis8, 2: nodeRedis}, false},
+		"go-redis 8 and unnamed node-redis": {map[int]string{1: unnamedNodeRedis, 2: goRedis8}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMaster(t, time.Millisecond, func(s *simulated) {
@@ -207,10 +207,10 @@ func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 					go io.Copy(io.Discard, events.in)
 				}
 				wantsPause := map[string]bool{
-					"incr lower":           c.pausesLower,
-					"INCR upper":           c.pausesUpper,
-					"PING;INCR pinged":     c.pausesUpper,
-					"HELLO 2;INCR greeted": c.pausesUpper,
+					"incr lower":           c.pausesAnonymous,
+					"INCR upper":           c.pausesAnonymous,
+					"PING;INCR pinged":     c.pausesAnonymous,
+					"HELLO 2;INCR greeted": c.pausesAnonymous,
 					"hello 2;INCR unnamed": true,
 					"CLIENT SETINFO LIB-NAME go-redis;INCR named": true,
 				}
