@@ -45,6 +45,8 @@ export class WatchMux {
   #pollUntil = -Infinity;
   /** How many requests were cancelled since idle connections were last closed. */
   #cancelled = 0;
+  /** Whether a request has had a page since then. */
+  #delivered = false;
 
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
@@ -69,7 +71,12 @@ export class WatchMux {
         unwatch?.();
         settle(outcome);
       };
-      this.requests.set(tag, { cursor, resolve: removing(resolve), reject: removing(reject) });
+      /** @type {typeof resolve} */
+      const deliver = (changes) => {
+        this.#delivered = true;
+        resolve(changes);
+      };
+      this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
     });
@@ -78,6 +85,7 @@ export class WatchMux {
   /**
    * Ends a request. A program that aborts all its watches can exit without closing the client, whatever the state of the server.
    * So the last request closes the shared connection, and an idle one for each aborted watch, whose start or consumer may have opened it.
+   * If no consumer has run, the shared connection counts as one of those.
    * @param {number} tag
    * @param {unknown} reason
    * @returns {void}
@@ -89,9 +97,11 @@ export class WatchMux {
       this.#connection?.update(tag);
       return;
     }
+    const idle = this.#connection && !this.#delivered ? this.#cancelled - 1 : this.#cancelled;
     this.#stop();
-    for (const server of this.#pool.servers) server.closeIdle(this.#cancelled);
+    for (const server of this.#pool.servers) server.closeIdle(idle);
     this.#cancelled = 0;
+    this.#delivered = false;
   }
 
   /** @returns {void} */

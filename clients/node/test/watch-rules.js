@@ -225,6 +225,33 @@ simulated("aborted watches leave no connection, whichever reply is missing", asy
   }
 });
 
+simulated("an aborted idle watch closes only its own connection", async (client, server) => {
+  for (let round = 1; round <= 3; round++) {
+    await Promise.all([client.get("a"), client.get("b")]);
+    const controller = new AbortController();
+    first(client, "a", { signal: controller.signal });
+    await sleep(100);
+    controller.abort();
+    await sleep(1);
+    assert.deepEqual([open(server).length, server.connections.size], [1, round + 1]);
+  }
+});
+
+simulated("an aborted watch closes the connection that its consumer has opened", async (client, server) => {
+  const controller = new AbortController();
+  const watch = client.watch("a", { since: 5n, signal: controller.signal });
+  const consumed = watch.next().then(() => Promise.all([client.get("a"), client.get("b")]));
+  await sleep(100);
+  server.emit("a", 6n, page(6n));
+  await consumed;
+  watch.next().catch(() => {});
+  await sleep(100);
+  const before = open(server).length;
+  controller.abort();
+  await sleep(1);
+  assert.equal(open(server).length, before - 2);
+});
+
 simulated("a watch can start directly after the last one was aborted", async (client, server) => {
   const controller = new AbortController();
   first(client, "a", { signal: controller.signal });
