@@ -651,6 +651,21 @@ class Watches(unittest.TestCase):
         revisions = [client.set(self.name, bytes(20_000)) for _ in range(10)]
         self.assertEqual([follower.result(PATIENCE) for follower in followers], [revisions] * 20)
 
+    def test_a_fork_waits_for_the_thread_of_an_idle_multiplexer(self) -> None:
+        def slow_end(multiplexer: Multiplexer) -> None:
+            time.sleep(0.2)
+            ended.append(True)
+            end(multiplexer)
+
+        end, ended = Multiplexer.end, []
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        with mock.patch.object(Multiplexer, "end", slow_end), mock.patch("kahuna._watch._FORK_WAIT_TIME", PATIENCE):
+            next(self.client.watch(self.name, since=since))
+            if (child := os.fork()) == 0:
+                os._exit(len(ended))
+        self.assertEqual(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), 1)
+
     def test_a_signal_handler_that_forks_or_raises_harms_no_other_watch(self) -> None:
         def interrupt() -> None:
             self.await_watches(2)

@@ -34,6 +34,7 @@ _BATCHES_MAX = 8  # in flight
 # node can serve.
 _SETTLE_TIME = 1.0
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
+_EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
 
 
@@ -83,6 +84,8 @@ class Multiplexer(Request):
         self._slack = WATCH_SLACK
         self._in_flight: collections.deque[bytes | None] = collections.deque()  # the tags; None is a READ
         self._batches = 0  # in flight
+        self._ended = pool.runtime.event()  # set as the last step of the thread or task
+        self._ended_at = -math.inf
         self._mutex = mutex  # guards the fields below and the cursors of the requests
         self.poll_until = -math.inf
         self.requests: dict[bytes, PageRequest] = {}
@@ -115,6 +118,17 @@ class Multiplexer(Request):
             self.scope.end(error)
             self._finish_all(error)
 
+    def end(self) -> None:
+        """Stop, and report that serve has returned."""
+        self.stop()
+        self._ended_at = _clock.now()
+        self._ended.set()
+
+    async def join(self, timeout: float) -> None:
+        """Wait until end has run and its thread has had the time to exit, which Python does not report."""
+        await self._ended.wait(timeout)
+        await self.pool.runtime.event().wait(min(self._ended_at + _EXIT_TIME - _clock.now(), _EXIT_TIME))
+
     def _stop_if_idle(self) -> bool:
         """Stop if no request is left, and return whether the scope has ended."""
         with self._mutex:
@@ -138,7 +152,7 @@ class Multiplexer(Request):
                 self._finish(tag, error)
 
     async def serve(self) -> None:
-        """Serve the requests until there are none. The caller must then call stop."""
+        """Serve the requests until there are none. The caller must then call end."""
         try:
             await self._serve_with_failover()
         except Exception as error:

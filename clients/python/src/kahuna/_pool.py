@@ -139,6 +139,9 @@ class Pool:
         has_other = len(self.servers) > 1 or (resolver is not None and len(resolver.addresses) > 1)
         return PROBE_TIMEOUT if has_other else CALL_TIMEOUT
 
+    def before_fork(self) -> None:
+        """Wait for the threads of a subclass that are about to end."""
+
     def after_fork(self) -> None:
         """Give a forked child its own connections and lifetimes."""
         if self._closed:
@@ -353,10 +356,16 @@ class Pool:
 _pools: "weakref.WeakSet[Pool]" = weakref.WeakSet()
 
 
+def _before_fork() -> None:
+    with contextlib.suppress(RuntimeError):  # another thread has created a pool meanwhile
+        for pool in list(_pools):
+            pool.before_fork()
+
+
 def _after_fork() -> None:
     for pool in list(_pools):
         pool.after_fork()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(before=_before_fork, after_in_child=_after_fork)

@@ -12,7 +12,7 @@ from ._lifetime import Lifetime
 from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
 from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
-from ._runtime import Event
+from ._runtime import Event, ThreadRuntime, run_blocking
 from .errors import CancelledError, UnavailableError, UncertainError
 
 _BLOCK = Wait("BLOCK", math.inf)
@@ -20,6 +20,8 @@ _BLOCK = Wait("BLOCK", math.inf)
 _SHARED_PREFIX_MAX = 64 << 10
 # For how long further watches may join a start. An older one may be waiting for a failed server.
 _START_SHARE_TIME = 0.1
+# How long a fork waits for the thread of an idle multiplexer, which may be connecting to a silent server.
+_FORK_WAIT_TIME = 0.1
 
 
 class _Start:
@@ -95,6 +97,14 @@ class WatchingPool(Pool):
         self._start: _Start | None = None  # the last one
         self._awaiting: set[Hashable] = set()  # the threads or tasks in await_page
 
+    def before_fork(self) -> None:
+        """Let the thread of an idle multiplexer end, because Python warns of a fork in a process with threads."""
+        last = self._multiplexer
+        if last is None or last.scope.inherited or not isinstance(self.runtime, ThreadRuntime):
+            return
+        if not last.requests:
+            run_blocking(last.join(_FORK_WAIT_TIME))
+
     def after_fork(self) -> None:
         inherited = self._multiplexer
         super().after_fork()
@@ -137,7 +147,7 @@ class WatchingPool(Pool):
                 multiplexer = self._choose_multiplexer(fresh)
                 multiplexer.add(request)
                 running = multiplexer is self._multiplexer
-                if not running and not self.runtime.spawn_atomically(multiplexer.serve, multiplexer.stop):
+                if not running and not self.runtime.spawn_atomically(multiplexer.serve, multiplexer.end):
                     raise MustPollError
                 # This comes last, so that an exception of a signal handler leaves no multiplexer without a thread.
                 self._multiplexer = multiplexer
