@@ -123,7 +123,7 @@ func TestWatchPermissions(t *testing.T) {
 
 func TestIdleWatchOutlastsTheRetention(t *testing.T) {
 	longtest.SkipIfShort(t)
-	simulate(t, configWith(t, "history-retention-ms", "600000"), 1, func(s *simulated) {
+	simulate(t, configWith(t), 1, func(s *simulated) {
 		c := s.dial(0)
 		defer c.Close()
 		first := c.do("SET k old", "KWATCH OPEN", "KWATCH ADD idle k").Int
@@ -133,14 +133,21 @@ func TestIdleWatchOutlastsTheRetention(t *testing.T) {
 		if now := s.Nodes[0].Stats().ChangePages; now != pages || pages == 0 {
 			s.t.Errorf("an idle watch raised the pages from %d to %d within a minute", pages, now)
 		}
-		for range 24 {
-			for _, e := range c.do("SET other 1", "KWATCH READ 30000").Parts {
-				position = e.Parts[1].Int
-			}
-			if now := c.do("TIMESTAMP").Int; op.Timestamp(position).Add(91_000) < op.Timestamp(now) {
-				s.t.Fatalf("the position is %d at %d", position, now)
+		follow := func(reads int, ageMax int64) {
+			for range reads {
+				for _, e := range c.do("SET other 1", "KWATCH READ 30000").Parts {
+					position = e.Parts[1].Int
+				}
+				if now := c.do("TIMESTAMP").Int; op.Timestamp(position).Add(ageMax) < op.Timestamp(now) {
+					s.t.Fatalf("the position is %d at %d, want an age of at most %d ms", position, now, ageMax)
+				}
 			}
 		}
+		follow(8, 91_000)
+		// The age of the position shortens the outage that the watch survives, so it follows the retention.
+		c.do("CONFIG SET history-retention-ms 600000")
+		follow(4, 91_000)
+		follow(12, 4600)
 		c.do(fmt.Sprint("KWATCH ADD resumed k SINCE ", position), fmt.Sprint("KWATCH ADD behind other SINCE ", first), "SET k new")
 		events := c.endedWatches(3)
 		for tag, want := range map[string]string{"idle": "k 2 new", "resumed": "k 2 new", "behind": "was collected"} {

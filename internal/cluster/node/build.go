@@ -122,8 +122,15 @@ func (n *Node) buildServices(ctx context.Context) {
 	cfg, id := &n.cfg, n.cfg.Identity.Node()
 	n.invalidation = invalidation.New(id,
 		invalidation.Deps{Endpoint: n.endpoint, Mono: cfg.Clock.Mono, Others: n.status.Peers, Replicas: n.set.All})
+	cfg.GC.RequestTimeout = cfg.Router.Timeout
+	n.gc = gc.New(cfg.GC, gc.Deps{
+		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
+		OnFatal: n.fatal, Logger: cfg.Logger,
+		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
+	})
 	n.watch = watch.New(id, watch.Deps{
 		Router: n.router, Endpoint: n.endpoint, Others: n.status.Peers, HistoryRetention: min(cfg.GC.Retention, gc.MinRetention),
+		CurrentRetention: n.gc.History().Retention,
 	})
 	n.waits = wait.New(ctx, id, wait.Deps{
 		Router: n.router, Shipper: n.shipper, Endpoint: n.endpoint, Replica: n.set.Get, Mono: cfg.Clock.Mono,
@@ -138,12 +145,6 @@ func (n *Node) buildServices(ctx context.Context) {
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})
-	cfg.GC.RequestTimeout = cfg.Router.Timeout
-	n.gc = gc.New(cfg.GC, gc.Deps{
-		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
-		OnFatal: n.fatal, Logger: cfg.Logger,
-		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
-	})
 }
 
 func (n *Node) buildPlacement() {

@@ -161,17 +161,6 @@ func (t *topic) dispatch() {
 	}
 }
 
-// reportProgress tells a confirmed watcher its position if that is due. The caller holds the service's mutex.
-func (t *topic) reportProgress(w *watcher) {
-	if w.progress == nil || w.state != confirmed {
-		return
-	}
-	if w.reported == 0 || w.since >= w.reported.Add(t.s.refresh.Milliseconds()/2) {
-		w.reported = w.since
-		w.progress(w.since)
-	}
-}
-
 // requestRead asks for a round if a watcher needs one. The caller holds the service's mutex.
 func (t *topic) requestRead(w *watcher) {
 	switch {
@@ -231,7 +220,8 @@ func (t *topic) timeout() time.Duration {
 	defer t.s.mu.Unlock()
 	switch {
 	case len(t.watchers) > 0:
-		return t.s.refresh + rand.N(t.s.refresh/2) // Topics that began together do not read together.
+		interval := t.refreshInterval()
+		return interval + rand.N(interval/2) // Topics that began together do not read together.
 	case len(t.s.topics) > lingerTopicsMax:
 		return 0
 	}

@@ -26,6 +26,26 @@ func TestManyTopicsDoNotLinger(t *testing.T) {
 	}
 }
 
+func TestShortRetentionSpeedsUpOnlyTheTopicsThatReportProgress(t *testing.T) {
+	for _, c := range []struct {
+		retention time.Duration
+		progress  func(op.Timestamp)
+		want      time.Duration
+	}{
+		{10 * time.Minute, func(op.Timestamp) {}, 3 * time.Second},
+		{10 * time.Minute, nil, time.Minute},
+		{24 * time.Hour, func(op.Timestamp) {}, time.Minute},
+		{0, func(op.Timestamp) {}, time.Minute},
+	} {
+		s := &Service{refresh: time.Minute}
+		s.retention.Store(int64(c.retention))
+		g := &topic{s: s, watchers: map[*watcher]struct{}{{progress: c.progress}: {}}}
+		if got := g.timeout(); got < c.want || got >= c.want*3/2 {
+			t.Errorf("retention %v, progress %t: the topic reads after %v, want %v", c.retention, c.progress != nil, got, c.want)
+		}
+	}
+}
+
 // scriptedFeed is a Router whose reads wait until the test answers them.
 type scriptedFeed struct {
 	Router

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/async/notify"
@@ -43,6 +44,8 @@ type Deps struct {
 	Others func() []string
 	// HistoryRetention is the least that the safe point trails the present.
 	HistoryRetention time.Duration
+	// CurrentRetention returns the retention that is set now. It must not block.
+	CurrentRetention func() time.Duration
 }
 
 // Service runs the watchers of one node, and notifies other nodes of changes that they watch.
@@ -56,6 +59,8 @@ type Service struct {
 	// refresh is the least time after which a topic reads without a notification, so that the safe point
 	// does not overtake its position.
 	refresh time.Duration
+	// retention is the last result of Deps.CurrentRetention, or 0.
+	retention atomic.Int64
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -86,6 +91,7 @@ func New(self string, deps Deps) *Service {
 	changed := make(chan struct{}, 1)
 	s.local = newSession(s.index, s.router, func() { notify.Send(changed) })
 	s.running.Go(func() { s.pollLocal(changed) })
+	s.running.Go(func() { s.followRetention(deps.CurrentRetention) })
 	updateMethod.Handle(deps.Endpoint, s.server.handleUpdate)
 	pollMethod.Handle(deps.Endpoint, s.server.handlePoll)
 	return s
@@ -160,7 +166,7 @@ func (s *Service) HasRead(position op.Timestamp) bool {
 // router.ErrClusterDown.
 //
 // progress, unless it is nil, gets a position up to which there is no change: when a read has first shown that,
-// and again before the safe point comes near. It must not block, and is not called after then.
+// and again at the progress interval. It must not block, and is not called after then.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
 	q := queryOf(o)
 	w := &watcher{since: o.Since, progress: progress, then: then}
