@@ -146,8 +146,7 @@ func TestIdleWatchOutlastsTheRetention(t *testing.T) {
 		follow(8, 91_000)
 		// The age of the position shortens the outage that the watch survives, so it follows the retention.
 		c.do("CONFIG SET history-retention-ms 600000")
-		follow(4, 91_000)
-		follow(12, 4600)
+		follow(16, 4600)
 		c.do(fmt.Sprint("KWATCH ADD resumed k SINCE ", position), fmt.Sprint("KWATCH ADD behind other SINCE ", first), "SET k new")
 		events := c.endedWatches(3)
 		for tag, want := range map[string]string{"idle": "k 2 new", "resumed": "k 2 new", "behind": "was collected"} {

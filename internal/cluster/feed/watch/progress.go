@@ -17,7 +17,20 @@ const (
 // followRetention updates the service's retention until the service is closed.
 func (s *Service) followRetention(retention func() time.Duration) {
 	for clock.Pause(s.ctx, retentionPoll) {
+		before := s.progressInterval()
 		s.retention.Store(int64(retention()))
+		if s.progressInterval() < before {
+			s.restartTimeouts()
+		}
+	}
+}
+
+// restartTimeouts makes each topic choose its timeout again.
+func (s *Service) restartTimeouts() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.topics {
+		t.signal()
 	}
 }
 
