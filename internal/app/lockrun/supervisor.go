@@ -15,13 +15,15 @@ const (
 	// repeatWindow is the time within which a repeated terminating signal is dropped, because it would end the
 	// cleanup that the first has started. timeout(1) and systemd cause such copies.
 	repeatWindow = 200 * time.Millisecond
+	// sampleIntervalMax keeps an idle guardian without a terminal cheap, because a machine can have hundreds.
+	sampleIntervalMax = 2500 * time.Millisecond
 )
 
 // job is the supervisor's view of a proctree.Process.
 type job interface {
 	Signal(syscall.Signal)
 	Cancel(proctree.CancelRequest)
-	SampleSessions()
+	SampleSessions(all bool)
 	ObserveLate()
 	Forward(s syscall.Signal, delivered bool)
 	TerminateAll(forwarded bool)
@@ -86,21 +88,28 @@ func (w *supervisor) untilTerm() time.Duration {
 	return w.untilKill() - w.spec.Grace
 }
 
+// sampleInterval returns the time until the next sample of the sessions. Without a terminal it grows with the job's age,
+// because a script usually starts its daemons first.
+func (w *supervisor) sampleInterval(age time.Duration) time.Duration {
+	if w.spec.Terminal {
+		return proctree.SampleInterval
+	}
+	return min(max(age/8, proctree.SampleInterval), sampleIntervalMax)
+}
+
 // watch returns true when the job has ended, or the command has exited normally. It returns false if the holder has died.
 // signals are the guardian's own, as from a script's `kill $PPID`.
 func (w *supervisor) watch(events <-chan event, signals <-chan os.Signal) bool {
 	defer w.termAt.Stop()
 	defer w.killAt.Stop()
 	exit := w.p.Exited()
-	var sample <-chan time.Time
-	if w.spec.Terminal {
-		sample = time.After(proctree.SampleInterval)
-	}
+	began := time.Now()
+	sample := time.After(proctree.SampleInterval)
 	for {
 		select {
 		case <-sample:
-			w.p.SampleSessions()
-			sample = time.After(proctree.SampleInterval)
+			w.p.SampleSessions(w.spec.Terminal)
+			sample = time.After(w.sampleInterval(time.Since(began)))
 		case <-w.p.Ended():
 			return true
 		case <-exit: // The command may have reacted to a signal that the holder has not sent yet.

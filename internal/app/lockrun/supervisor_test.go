@@ -25,8 +25,8 @@ type recorder struct {
 	events        chan event
 	actions       []string
 
-	samples, lateObservations int
-	orphansWaited             time.Duration // the last argument of TerminateOrphans
+	samples, fullSamples, lateObservations int
+	orphansWaited                          time.Duration // the last argument of TerminateOrphans
 }
 
 func (r *recorder) note(what string) {
@@ -44,7 +44,6 @@ func (r *recorder) Leftovers() []string               { r.note("notice"); return
 func (r *recorder) TerminateOrphans(d time.Duration)  { r.orphansWaited = d }
 func (r *recorder) TerminateOtherGroups()             { r.note("other-groups") }
 func (r *recorder) Cancel(req proctree.CancelRequest) { r.note(req.Signal.String()) }
-func (r *recorder) SampleSessions()                   { r.samples++ }
 func (r *recorder) ObserveLate()                      { r.lateObservations++ }
 func (r *recorder) SpareDaemons()                     { r.sparing = true }
 func (r *recorder) KillLeftovers()                    { r.note("kill-leftovers"); r.finish() }
@@ -210,15 +209,25 @@ func TestSupervisorResume(t *testing.T) {
 	}
 }
 
-func TestSessionsAreSampledOnATerminal(t *testing.T) {
-	for terminal, want := range map[bool]int{true: 40, false: 0} {
+func (r *recorder) SampleSessions(all bool) {
+	r.samples++
+	if all {
+		r.fullSamples++
+	}
+}
+
+func TestAllSessionsAreSampledOnlyOnATerminal(t *testing.T) {
+	for terminal, want := range map[bool][2]int{true: {40, 40}, false: {21, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, r := supervised(t, Term)
 			w.spec.Terminal = terminal
 			go r.play("end@10.1", w.spec.TTL)
 			w.watch(r.events, nil)
-			if r.samples != want {
-				t.Errorf("terminal %t: %d samples in 10 s, want %d", terminal, r.samples, want)
+			if got := [2]int{r.samples, r.fullSamples}; got != want {
+				t.Errorf("terminal %t: the samples and full samples in 10 s are %v, want %v", terminal, got, want)
+			}
+			if got := w.sampleInterval(time.Hour); got > 2500*time.Millisecond {
+				t.Errorf("terminal %t: the interval after an hour is %v", terminal, got)
 			}
 		})
 	}

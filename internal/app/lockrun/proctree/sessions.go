@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Ctrl-C reaches the job before the guardian learns of it, so the leader of a step's session may have ended by then. The
-// step then looks like a daemon that has forked twice. On a terminal, the guardian therefore samples the sessions in advance.
+// Ctrl-C, or a signal to every process, reaches the job before the guardian learns of it. The leader of a step's session may
+// have ended by then, and the step looks like a daemon that has forked twice. So the guardian samples the sessions in advance.
 
 const (
-	// SampleInterval is the time between two calls of SampleSessions.
+	// SampleInterval is the least time between two calls of SampleSessions.
 	SampleInterval = 250 * time.Millisecond
 	// samplesMin samples establish a state. One is too few: it can show a daemon that is starting, or follow the signal.
 	samplesMin = 2
@@ -18,9 +18,15 @@ const (
 // sessionSamples counts the samples in which the leader of a session has had a parent in the job, and the others.
 type sessionSamples struct{ attached, detached int }
 
-// SampleSessions adds a sample of each current session, and forgets the others.
-func (p *Process) SampleSessions() {
-	members, _ := descendantsOf(os.Getpid())
+// SampleSessions adds a sample of each current session, and forgets the others. Unless all is set, it samples only the
+// sessions of orphans. That identifies the daemons, at a cost that does not grow with the number of steps.
+func (p *Process) SampleSessions(all bool) {
+	var members []descendant
+	if all {
+		members, _ = descendantsOf(os.Getpid())
+	} else {
+		members = p.orphansAndLeaders()
+	}
 	attached := map[int]bool{}
 	for _, r := range members {
 		isAttachedLeader := r.pid == r.session && !r.isOrphan()
@@ -37,6 +43,25 @@ func (p *Process) SampleSessions() {
 		sessions[session] = samples
 	}
 	p.sessions = sessions
+}
+
+// orphansAndLeaders returns the orphans in other sessions, and the leaders of those sessions that still exist.
+func (p *Process) orphansAndLeaders() (members []descendant) {
+	pids, _ := childrenOf(os.Getpid())
+	for _, pid := range pids {
+		if pid == p.cmd.Process.Pid {
+			continue
+		}
+		orphan, found := lookUp(pid)
+		if !found || !p.inOtherSession(orphan) {
+			continue
+		}
+		members = append(members, orphan)
+		if leader, found := lookUp(orphan.session); found {
+			members = append(members, leader)
+		}
+	}
+	return members
 }
 
 // ObserveLate records the sessions of steps after a signal that has reached the job directly.
