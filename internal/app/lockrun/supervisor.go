@@ -23,7 +23,7 @@ const (
 type job interface {
 	Signal(syscall.Signal)
 	Cancel(proctree.CancelRequest)
-	SampleSessions(all bool)
+	SampleSessions(frequent bool)
 	ObserveLate()
 	Forward(s syscall.Signal, delivered bool)
 	TerminateAll(forwarded bool)

@@ -25,8 +25,8 @@ type recorder struct {
 	events        chan event
 	actions       []string
 
-	samples, fullSamples, lateObservations int
-	orphansWaited                          time.Duration // the last argument of TerminateOrphans
+	samples, frequentSamples, lateObservations int
+	orphansWaited                              time.Duration // the last argument of TerminateOrphans
 }
 
 func (r *recorder) note(what string) {
@@ -209,22 +209,22 @@ func TestSupervisorResume(t *testing.T) {
 	}
 }
 
-func (r *recorder) SampleSessions(all bool) {
+func (r *recorder) SampleSessions(frequent bool) {
 	r.samples++
-	if all {
-		r.fullSamples++
+	if frequent {
+		r.frequentSamples++
 	}
 }
 
-func TestAllSessionsAreSampledOnlyOnATerminal(t *testing.T) {
+func TestSessionsAreSampledFrequentlyOnlyOnATerminal(t *testing.T) {
 	for terminal, want := range map[bool][2]int{true: {40, 40}, false: {21, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, r := supervised(t, Term)
 			w.spec.Terminal = terminal
 			go r.play("end@10.1", w.spec.TTL)
 			w.watch(r.events, nil)
-			if got := [2]int{r.samples, r.fullSamples}; got != want {
-				t.Errorf("terminal %t: the samples and full samples in 10 s are %v, want %v", terminal, got, want)
+			if got := [2]int{r.samples, r.frequentSamples}; got != want {
+				t.Errorf("terminal %t: the samples and frequent samples in 10 s are %v, want %v", terminal, got, want)
 			}
 			if got := w.sampleInterval(time.Hour); got > 2500*time.Millisecond {
 				t.Errorf("terminal %t: the interval after an hour is %v", terminal, got)

@@ -238,11 +238,14 @@ func TestSampledSessionWithoutLeader(t *testing.T) {
 	for name, x := range map[string]struct {
 		redirection        string
 		attached, detached int
-		spared             bool
+		rare, spared       bool
 	}{
-		"step with a log file":       {"2>/dev/null", 2, 1, false},
-		"daemon with standard error": {"", 2, 2, true},
-		"daemon that was starting":   {"2>/dev/null", 1, 0, true},
+		"step with a log file":                     {"2>/dev/null", 2, 1, false, false},
+		"daemon with standard error":               {"", 2, 2, false, true},
+		"daemon that was starting":                 {"2>/dev/null", 1, 0, false, true},
+		"rare samples, daemon with standard error": {"", 2, 2, true, true},
+		"rare samples, daemon with a log file":     {"2>/dev/null", 2, 0, true, true},
+		"rare samples, step":                       {"", 2, 1, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, out := shell(t, false, preamble+`setsid sh -c 'sh -c "$idle"; :' `+x.redirection+` & wait`)
@@ -251,53 +254,18 @@ func TestSampledSessionWithoutLeader(t *testing.T) {
 				t.Skip("the kernel does not list children")
 			}
 			for range x.attached {
-				p.SampleSessions(true)
+				p.SampleSessions(!x.rare)
 			}
 			syscall.Kill(r.session, syscall.SIGKILL)
 			<-p.exited
 			awaitEnd(t, r.session)
 			for range x.detached {
-				p.SampleSessions(true)
+				p.SampleSessions(!x.rare)
 			}
 			p.Cancel(CancelRequest{Signal: syscall.SIGINT, Delivered: true, Noticed: CurrentMoment()})
 			p.SpareDaemons()
 			if isLeftover(p, r) == x.spared {
 				t.Errorf("spared %t, want %t", !x.spared, x.spared)
-			}
-		})
-	}
-}
-
-// A session's background process is an orphan, whether or not the leader of the session is still a step.
-func TestSessionOfAnOrphanIsSampled(t *testing.T) {
-	for name, leaderEndsFirst := range map[string]bool{"daemon": true, "step": false} {
-		t.Run(name, func(t *testing.T) {
-			p, out := shell(t, false, preamble+`setsid sh -c '(sh -c "$idle" &); exec sleep 1000' & wait`)
-			r := nextProcess(t, out)
-			if _, ok := childrenOf(r.session); !ok {
-				t.Skip("the kernel does not list children")
-			}
-			sample := func() {
-				for range samplesMin {
-					p.SampleSessions(false)
-				}
-			}
-			for !r.isOrphan() {
-				time.Sleep(time.Millisecond)
-				r, _ = lookUp(r.pid)
-			}
-			sample()
-			syscall.Kill(r.session, syscall.SIGKILL)
-			<-p.exited
-			awaitEnd(t, r.session)
-			if leaderEndsFirst {
-				sample()
-			}
-			p.Cancel(CancelRequest{Signal: syscall.SIGTERM})
-			p.ObserveLate()
-			p.SpareDaemons()
-			if isLeftover(p, r) == leaderEndsFirst {
-				t.Errorf("spared %t, want %t", !leaderEndsFirst, leaderEndsFirst)
 			}
 		})
 	}

@@ -138,16 +138,6 @@ func subtree(pid int) (members []descendant, ok bool) {
 
 // descendantsOf is subtree without the process itself.
 func descendantsOf(pid int) (members []descendant, ok bool) {
-	pids, ok := childrenOf(pid)
-	for _, child := range pids {
-		below, _ := subtree(child)
-		members = append(members, below...)
-	}
-	return members, ok
-}
-
-// childrenOf returns the PIDs of a process's children. ok is false if the kernel does not list them.
-func childrenOf(pid int) (pids []int, ok bool) {
 	if !hasTable() {
 		return nil, false
 	}
@@ -158,10 +148,11 @@ func childrenOf(pid int) (pids []int, ok bool) {
 		ok = ok || err == nil
 		for field := range strings.FieldsSeq(string(list)) {
 			child, _ := strconv.Atoi(field)
-			pids = append(pids, child)
+			below, _ := subtree(child)
+			members = append(members, below...)
 		}
 	}
-	return pids, ok
+	return members, ok
 }
 
 // Positions in /proc/PID/stat after the name of the command, which ends with the last parenthesis.

@@ -27,5 +27,3 @@ func (tree) members(map[int]bool, func(descendant) bool) []descendant { return n
 
 func subtree(int) ([]descendant, bool)       { return nil, false }
 func descendantsOf(int) ([]descendant, bool) { return nil, false }
-
-func childrenOf(int) ([]int, bool) { return nil, false }

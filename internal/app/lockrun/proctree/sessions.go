@@ -18,15 +18,10 @@ const (
 // sessionSamples counts the samples in which the leader of a session has had a parent in the job, and the others.
 type sessionSamples struct{ attached, detached int }
 
-// SampleSessions adds a sample of each current session, and forgets the others. Unless all is set, it samples only the
-// sessions of orphans. That identifies the daemons, at a cost that does not grow with the number of steps.
-func (p *Process) SampleSessions(all bool) {
-	var members []descendant
-	if all {
-		members, _ = descendantsOf(os.Getpid())
-	} else {
-		members = p.orphansAndLeaders()
-	}
+// SampleSessions adds a sample of each current session, and forgets the others. Only frequent samples identify steps,
+// because a leader may have ended long before the next one. Any samples identify daemons, whose state is final.
+func (p *Process) SampleSessions(frequent bool) {
+	members, _ := descendantsOf(os.Getpid())
 	attached := map[int]bool{}
 	for _, r := range members {
 		isAttachedLeader := r.pid == r.session && !r.isOrphan()
@@ -35,33 +30,15 @@ func (p *Process) SampleSessions(all bool) {
 	sessions := map[int]sessionSamples{}
 	for session := range attached {
 		samples := p.sessions[session]
-		if attached[session] {
-			samples.attached++
-		} else {
+		switch {
+		case !attached[session]:
 			samples.detached++
+		case frequent:
+			samples.attached++
 		}
 		sessions[session] = samples
 	}
 	p.sessions = sessions
-}
-
-// orphansAndLeaders returns the orphans in other sessions, and the leaders of those sessions that still exist.
-func (p *Process) orphansAndLeaders() (members []descendant) {
-	pids, _ := childrenOf(os.Getpid())
-	for _, pid := range pids {
-		if pid == p.cmd.Process.Pid {
-			continue
-		}
-		orphan, found := lookUp(pid)
-		if !found || !p.inOtherSession(orphan) {
-			continue
-		}
-		members = append(members, orphan)
-		if leader, found := lookUp(orphan.session); found {
-			members = append(members, leader)
-		}
-	}
-	return members
 }
 
 // ObserveLate records the sessions of steps after a signal that has reached the job directly.
