@@ -25,8 +25,10 @@ import kahuna
 from kahuna import _clock
 from kahuna._connection import Endpoint, OverdueError
 from kahuna._grid import on_grid
+from kahuna._multiplexer import Multiplexer
 from kahuna._renewer import _position
 from kahuna._runtime import AsyncRuntime, ThreadRuntime, run_blocking
+from kahuna._watch import _FORK_WAIT_TIME
 from kahuna.aio import Client, Hold, Transaction
 
 AS_HOLDER = ["LEASE", "42", "HOLDER", "0"]
@@ -1393,6 +1395,17 @@ class Watches(unittest.TestCase):
                 task.cancel()
         asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
         self.assertEqual((await wait).timestamp, 101)
+
+    @simulated
+    async def test_the_wait_before_a_fork_is_limited(self, client: Client, server: Server) -> None:
+        for ends_after, wait in ((-1, 0), (-0.001, 0.001), (0.099, 0.101), (1, 0.1)):
+            with self.subTest(ends_after=ends_after):
+                multiplexer = Multiplexer(client._pool, threading.RLock())
+                asyncio.get_running_loop().call_later(max(ends_after, 0), multiplexer.end)
+                await asyncio.sleep(max(-ends_after, 0))
+                began = time.monotonic()
+                await multiplexer.join(_FORK_WAIT_TIME)
+                self.assertAlmostEqual(time.monotonic() - began, wait, places=4)
 
 
 @contextlib.asynccontextmanager
