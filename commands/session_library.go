@@ -56,11 +56,23 @@ func (s *Session) subscriberKind() sentinel.Subscribers {
 
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
 
-// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option can suppress the name of that
-// library, but it always begins with HELLO in lower case. Any goroutine may call it.
-func (s *Session) isAnonymous() bool {
-	return s.declaredLibrary() == "" && !s.info.beganWithHello.Load()
+// The handshakes that tell go-redis from other libraries that send no name.
+const (
+	// noHandshake can be go-redis 8 or any other client.
+	noHandshake uint32 = iota
+	// goRedisHandshake is HELLO in lower case. go-redis 9 sends it even if an option suppresses its name.
+	goRedisHandshake
+	// otherHandshake is HELLO or PING in upper case, as Redisson sends them. go-redis sends both in lower case.
+	otherHandshake
+)
+
+// isUnnamedWith reports whether the client has no name and has begun with a handshake. Any goroutine may call it.
+func (s *Session) isUnnamedWith(handshake uint32) bool {
+	return s.declaredLibrary() == "" && s.info.handshake.Load() == handshake
 }
+
+// isAnonymous reports whether the client has sent neither a name nor a handshake. Any goroutine may call it.
+func (s *Session) isAnonymous() bool { return s.isUnnamedWith(noHandshake) }
 
 // declaredLibrary returns the name that the client has sent with CLIENT SETINFO, even if its user may not run that
 // command. Any goroutine may call it.
@@ -114,8 +126,15 @@ func (s *Session) detectLibrary(command []byte) {
 	if s.isLibrary || len(command) == 0 {
 		return
 	}
-	if string(command) == "HELLO" || string(command) == "PING" || command[0] >= 'a' {
-		s.noteLibrary("")
-		s.info.beganWithHello.Store(string(command) == "hello")
+	switch {
+	case string(command) == "HELLO", string(command) == "PING":
+		if !s.pipeline.hasBegun() { // After a write, the command comes from the program, which may use go-redis.
+			s.info.handshake.Store(otherHandshake)
+		}
+	case string(command) == "hello":
+		s.info.handshake.Store(goRedisHandshake)
+	case command[0] < 'a':
+		return
 	}
+	s.noteLibrary("")
 }

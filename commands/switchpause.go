@@ -68,6 +68,9 @@ func (p *writingPipeline) begin() {
 
 func (p *writingPipeline) end() { p.running.Store(0) }
 
+// hasBegun reports whether any pipeline has begun to write.
+func (p *writingPipeline) hasBegun() bool { return p.last != 0 }
+
 // runningPipelines has the number of the running pipeline of some sessions.
 type runningPipelines map[*Session]uint64
 
@@ -148,6 +151,9 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
+	if s.isUnnamedWith(otherHandshake) { // Redisson would lose the replies to its paused writes.
+		return false
+	}
 	if s.isAnonymous() && !s.h.switchPause.has(sentinel.UnnamedSubscriber) {
 		return false
 	}

@@ -177,7 +177,8 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	}
 }
 
-// redis-py 4, redis-cli and Redisson send no name and no HELLO. Neither do go-redis 8, and node-redis with disableClientInfo.
+// redis-py 4 and redis-cli send no name and no handshake. Neither do go-redis 8, and node-redis with disableClientInfo.
+// Redisson sends no name, but begins with PING or HELLO.
 func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 	const (
 		goRedis8         = "subscribe +switch-master"
@@ -207,11 +208,16 @@ func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 					go io.Copy(io.Discard, events.in)
 				}
 				wantsPause := map[string]bool{
-					"incr lower":           c.pausesAnonymous,
-					"INCR upper":           c.pausesAnonymous,
-					"PING;INCR pinged":     c.pausesAnonymous,
-					"HELLO 2;INCR greeted": c.pausesAnonymous,
-					"hello 2;INCR unnamed": true,
+					"incr lower":                     c.pausesAnonymous,
+					"INCR upper":                     c.pausesAnonymous,
+					"ping;INCR pinged":               c.pausesAnonymous,
+					"get k;PING;INCR late":           c.pausesAnonymous,
+					"INCR written;PING;INCR written": c.pausesAnonymous,
+					"PING;INCR redisson":             false,
+					"SELECT 0;PING;incr selected":    false,
+					"HELLO 2;INCR greeted":           false,
+					"PING;CLIENT SETINFO LIB-NAME go-redis;INCR pinged-named": true,
+					"hello 2;INCR unnamed":                        true,
 					"CLIENT SETINFO LIB-NAME go-redis;INCR named": true,
 				}
 				scripts := slices.Sorted(maps.Keys(wantsPause))
