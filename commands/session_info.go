@@ -21,7 +21,8 @@ type clientInfo struct {
 	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
 	watches atomic.Int32
 
-	handshake      atomic.Uint32          // see detectLibrary
+	beganWithHello atomic.Bool            // see detectLibrary
+	sentLowerCase  atomic.Bool            // see detectLibrary
 	refusedLibrary atomic.Pointer[string] // see noteRefusal
 
 	mu      sync.Mutex // guards the fields below

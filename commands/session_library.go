@@ -56,23 +56,11 @@ func (s *Session) subscriberKind() sentinel.Subscribers {
 
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
 
-// The handshakes that tell go-redis from other libraries that send no name.
-const (
-	// noHandshake can be go-redis 8 or any other client.
-	noHandshake uint32 = iota
-	// goRedisHandshake is HELLO in lower case. go-redis 9 sends it even if an option suppresses its name.
-	goRedisHandshake
-	// otherHandshake is HELLO or PING in upper case, as Redisson sends them. go-redis sends both in lower case.
-	otherHandshake
-)
-
-// isUnnamedWith reports whether the client has no name and has begun with a handshake. Any goroutine may call it.
-func (s *Session) isUnnamedWith(handshake uint32) bool {
-	return s.declaredLibrary() == "" && s.info.handshake.Load() == handshake
+// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option can suppress the name of that
+// library, but it always begins with HELLO in lower case. Any goroutine may call it.
+func (s *Session) isAnonymous() bool {
+	return s.declaredLibrary() == "" && !s.info.beganWithHello.Load()
 }
-
-// isAnonymous reports whether the client has sent neither a name nor a handshake. Any goroutine may call it.
-func (s *Session) isAnonymous() bool { return s.isUnnamedWith(noHandshake) }
 
 // declaredLibrary returns the name that the client has sent with CLIENT SETINFO, even if its user may not run that
 // command. Any goroutine may call it.
@@ -123,18 +111,15 @@ func (s *Session) noteLibrary(name string) {
 // detectLibrary looks at the commands of a client until one reveals a library. go-redis before version 9 and
 // redis-rb 4 have no handshake, but send their commands in lower case.
 func (s *Session) detectLibrary(command []byte) {
-	if s.isLibrary || len(command) == 0 {
+	isLowerCase := len(command) > 0 && command[0] >= 'a'
+	if isLowerCase && !s.info.sentLowerCase.Load() {
+		s.info.sentLowerCase.Store(true)
+	}
+	if s.isLibrary {
 		return
 	}
-	switch {
-	case string(command) == "HELLO", string(command) == "PING":
-		if !s.pipeline.hasBegun() { // After a write, the command comes from the program, which may use go-redis.
-			s.info.handshake.Store(otherHandshake)
-		}
-	case string(command) == "hello":
-		s.info.handshake.Store(goRedisHandshake)
-	case command[0] < 'a':
-		return
+	if string(command) == "HELLO" || string(command) == "PING" || isLowerCase {
+		s.noteLibrary("")
+		s.info.beganWithHello.Store(string(command) == "hello")
 	}
-	s.noteLibrary("")
 }

@@ -68,9 +68,6 @@ func (p *writingPipeline) begin() {
 
 func (p *writingPipeline) end() { p.running.Store(0) }
 
-// hasBegun reports whether any pipeline has begun to write.
-func (p *writingPipeline) hasBegun() bool { return p.last != 0 }
-
 // runningPipelines has the number of the running pipeline of some sessions.
 type runningPipelines map[*Session]uint64
 
@@ -151,10 +148,9 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 // mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
 // Any goroutine may call it.
 func (s *Session) mayResendAtSwitch() bool {
-	if s.isUnnamedWith(otherHandshake) { // Redisson would lose the replies to its paused writes.
-		return false
-	}
-	if s.isAnonymous() && !s.h.switchPause.has(sentinel.UnnamedSubscriber) {
+	// A pause harms other unnamed libraries: Redisson drops its paused commands when it polls the Sentinels.
+	mayBeGoRedis8 := s.info.sentLowerCase.Load() && s.h.switchPause.has(sentinel.UnnamedSubscriber)
+	if s.isAnonymous() && !mayBeGoRedis8 {
 		return false
 	}
 	local := s.admission.s == nil

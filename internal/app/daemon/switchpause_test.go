@@ -43,10 +43,10 @@ func (s *simulated) onSwitch(node int) <-chan struct{} {
 	return switched
 }
 
-// repeatUntilSwitch sends a pipeline to node 0 again and again. Like go-redis, it closes its connection at the switch. It
-// returns the number of pipelines that got their replies.
+// repeatUntilSwitch sends a pipeline to node 0 again and again. Like go-redis, it begins with a command in lower case, and
+// closes its connection at the switch. It returns the number of pipelines that got their replies.
 func (s *simulated) repeatUntilSwitch(switched <-chan struct{}, pipeline ...string) (completed int) {
-	c := s.dial(0)
+	c := s.keep(0, "ping")
 	go func() {
 		<-switched
 		c.Close()
@@ -129,11 +129,11 @@ func TestSwitchPausesOnlyRepeatableWrites(t *testing.T) {
 		s.onSwitch(2)
 		lease := plain(s.dial(1).do("LEASE GRANT 60000"))
 		scripts := []string{
-			"INCR paused", "CLIENT SETINFO LIB-NAME go-redis(,go1.26);incr paused",
-			"GET k", "LOCK a me 60000", "LOCK b me 60000;LOCKEXTEND b me 60000", "LEASE RENEW " + lease,
-			"BEGIN;INCR open", "MULTI;INCR queued", "CLIENT UNPAUSE",
-			"CLIENT SETINFO LIB-NAME ioredis(kahuna);INCR own", "CLIENT SETINFO LIB-NAME jedis;INCR other",
-			"CLIENT SETINFO LIB-NAME ioredis;INCR reads", "CLIENT SETINFO LIB-NAME node-redis;INCR reads",
+			"incr paused", "CLIENT SETINFO LIB-NAME go-redis(,go1.26);incr paused",
+			"get k", "lock a me 60000", "lock b me 60000;lockextend b me 60000", "lease renew " + lease,
+			"begin;incr open", "multi;incr queued", "client unpause",
+			"CLIENT SETINFO LIB-NAME ioredis(kahuna);incr own", "CLIENT SETINFO LIB-NAME jedis;incr other",
+			"CLIENT SETINFO LIB-NAME ioredis;incr reads", "CLIENT SETINFO LIB-NAME node-redis;incr reads",
 		}
 		for i, took := range s.slowestDuringStop(scripts...) {
 			if paused := took > 100*time.Millisecond; paused != (i < 2) || took > 400*time.Millisecond {
@@ -154,7 +154,7 @@ func TestSwitchKnowsALibraryThatMayNotNameItself(t *testing.T) {
 			go s.servers[0].HandOverMaster(s.t.Context())
 			time.Sleep(30 * time.Millisecond)
 			began := time.Now()
-			c.want(1, "INCR k")
+			c.want(1, "incr k")
 			if took := time.Since(began); (took > 100*time.Millisecond) != wantsPause {
 				s.t.Errorf("a write of %s took %v", library, took)
 			}
@@ -177,8 +177,8 @@ func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	}
 }
 
-// redis-py 4 and redis-cli send no name and no handshake. Neither do go-redis 8, and node-redis with disableClientInfo.
-// Redisson sends no name, but begins with PING or HELLO.
+// go-redis 8 sends no name, and its commands in lower case. A program can do the same with node-redis and disableClientInfo.
+// Redisson, Jedis 3 and redis-py 4 send no name either, but use upper case.
 func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 	const (
 		goRedis8         = "subscribe +switch-master"
@@ -208,16 +208,12 @@ func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 					go io.Copy(io.Discard, events.in)
 				}
 				wantsPause := map[string]bool{
-					"incr lower":                     c.pausesAnonymous,
-					"INCR upper":                     c.pausesAnonymous,
-					"ping;INCR pinged":               c.pausesAnonymous,
-					"get k;PING;INCR late":           c.pausesAnonymous,
-					"INCR written;PING;INCR written": c.pausesAnonymous,
-					"PING;INCR redisson":             false,
-					"SELECT 0;PING;incr selected":    false,
-					"HELLO 2;INCR greeted":           false,
-					"PING;CLIENT SETINFO LIB-NAME go-redis;INCR pinged-named": true,
-					"hello 2;INCR unnamed":                        true,
+					"incr lower":            c.pausesAnonymous,
+					"PING;get k;INCR mixed": c.pausesAnonymous,
+					"INCR upper":            false,
+					"PING;INCR pinged":      false,
+					"HELLO 2;INCR greeted":  false,
+					"hello 2;INCR unnamed":  true,
 					"CLIENT SETINFO LIB-NAME go-redis;INCR named": true,
 				}
 				scripts := slices.Sorted(maps.Keys(wantsPause))
@@ -250,7 +246,7 @@ func TestSwitchLeavesNoWriteOfALingeringClientUnanswered(t *testing.T) {
 			})
 			writers.Go(func() {
 				completed := 0
-				for !announced.Load() && firstError(c.try("INCR " + key)[0]) == "" {
+				for !announced.Load() && firstError(c.try("incr " + key)[0]) == "" {
 					completed++
 				}
 				time.Sleep(2 * time.Second)
@@ -270,7 +266,7 @@ func TestSwitchWaitsForASlowWriteBeforeItPausesOthers(t *testing.T) {
 		s.keep(1, "BEGIN PESSIMISTIC", "GET slow")
 		go func() { completed <- s.repeatUntilSwitch(switched, "INCR slow") }()
 		time.Sleep(10 * time.Millisecond)
-		if took := s.slowestDuringStop("INCR k")[0]; took > 400*time.Millisecond {
+		if took := s.slowestDuringStop("incr k")[0]; took > 400*time.Millisecond {
 			s.t.Errorf("another write took %v", took)
 		}
 		s.dial(1).want(<-completed, "GET slow")
@@ -333,13 +329,11 @@ func TestHalfClosedClientLearnsOfItsDroppedWrite(t *testing.T) {
 		s.onSwitch(2)
 		go s.servers[0].HandOverMaster(s.t.Context())
 		time.Sleep(30 * time.Millisecond)
-		for _, name := range []string{"INCR", "incr"} {
-			near, far := net.Pipe()
-			request := "*2\r\n$4\r\n" + name + "\r\n$1\r\nk\r\n"
-			s.servers[0].clients.conns <- halfClosedConn{far, strings.NewReader(request + request)}
-			output, _ := io.ReadAll(near)
-			s.wantDropNotice(string(output))
-		}
+		near, far := net.Pipe()
+		const request = "*2\r\n$4\r\nincr\r\n$1\r\nk\r\n"
+		s.servers[0].clients.conns <- halfClosedConn{far, strings.NewReader(request + request)}
+		output, _ := io.ReadAll(near)
+		s.wantDropNotice(string(output))
 		time.Sleep(time.Second)
 		s.dial(1).want(0, "EXISTS k")
 	})
@@ -365,9 +359,9 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
 		stalled := s.dial(0)
-		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
+		fmt.Fprint(stalled, "incr stalled\r\nincr")
 		stalled.wantNext("1")
-		if took := s.slowestDuringStop("INCR k")[0]; took > 400*time.Millisecond {
+		if took := s.slowestDuringStop("incr k")[0]; took > 400*time.Millisecond {
 			s.t.Errorf("another write took %v", took)
 		}
 		if !strings.Contains(s.log.String(), "although writes are still running") {
@@ -379,7 +373,7 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
 		s.subscribeAsGoRedis(2)
-		stalled := s.keep(0, "PING")
+		stalled := s.keep(0, "ping")
 		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
 		stalled.wantNext("1")
 		began := time.Now()
@@ -457,7 +451,7 @@ func TestLateAnswerDoesNotWidenThePause(t *testing.T) {
 		time.AfterFunc(100*time.Millisecond, func() {
 			s.Net.SetTap(func(r simnet.Request) bool { return rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
 		})
-		if took := s.slowestDuringStop("INCR k")[0]; took > 100*time.Millisecond {
+		if took := s.slowestDuringStop("incr k")[0]; took > 100*time.Millisecond {
 			s.t.Errorf("a write took %v", took)
 		}
 	})
@@ -466,7 +460,7 @@ func TestLateAnswerDoesNotWidenThePause(t *testing.T) {
 func TestPausedWriteSurvivesRoundTripsOf50ms(t *testing.T) {
 	withMaster(t, 25*time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
-		if took := s.slowestDuringStop("INCR a", "INCR b")[0]; took < 250*time.Millisecond || took > 800*time.Millisecond {
+		if took := s.slowestDuringStop("incr a", "incr b")[0]; took < 250*time.Millisecond || took > 800*time.Millisecond {
 			s.t.Errorf("a write took %v", took)
 		}
 	})
@@ -483,13 +477,13 @@ func TestWritesOutlastASlowSwitch(t *testing.T) {
 				patient, impatient := s.dial(0), s.dial(0)
 				unanswered.Add(1)
 				writers.Go(func() {
-					patient.want(1, fmt.Sprint("INCR patient", i))
+					patient.want(1, fmt.Sprint("incr patient", i))
 					unanswered.Add(-1)
 				})
 				writers.Go(func() {
 					began, applied := time.Now(), 0
 					time.AfterFunc(time.Second, func() { impatient.Close() })
-					if firstError(impatient.try(fmt.Sprint("INCR k", i))[0]) == "" {
+					if firstError(impatient.try(fmt.Sprint("incr k", i))[0]) == "" {
 						applied = 1
 						if took := time.Since(began); took > 650*time.Millisecond {
 							s.t.Errorf("write %d resumed after %v", i, took)
