@@ -16,6 +16,9 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
+	// joinTime is how long a new watch waits for any reply on an existing connection before it polls. The server may be
+	// frozen, and a poll finds another one long before the READ is overdue.
+	joinTime = 500 * time.Millisecond
 )
 
 var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
@@ -29,8 +32,11 @@ type watchConn struct {
 	wake   chan struct{}
 
 	// mux.mu guards the fields below.
-	unsent   []string // tags to add if they have a request, and otherwise to cancel
-	inFlight int      // batches
+	unsent    []string    // tags to add if they have a request, and otherwise to cancel
+	inFlight  int         // batches
+	joining   []string    // tags of the new watches since the last reply to a READ
+	joinTimer *time.Timer // limits their wait; nil if there are none
+	stalled   bool        // that timer has fired, so requests poll until the next reply
 }
 
 // watchBatch is a command for each tag, and then a READ unless no request is left.
@@ -49,6 +55,36 @@ func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
 func (w *watchConn) send(tag string) {
 	w.unsent = append(w.unsent, tag)
 	w.signal()
+}
+
+// awaitJoin makes the first request of a watch poll unless a READ is answered within joinTime. The caller holds mux.mu.
+func (w *watchConn) awaitJoin(tag string) {
+	w.joining = append(w.joining, tag)
+	if w.joinTimer != nil {
+		return
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(joinTime, func() {
+		w.mux.mu.Lock()
+		defer w.mux.mu.Unlock()
+		if w.joinTimer != timer {
+			return
+		}
+		w.stalled = true
+		for _, tag := range w.joining {
+			w.mux.finish(tag, nil, errMustPoll)
+			w.send(tag)
+		}
+	})
+	w.joinTimer = timer
+}
+
+// endJoins runs after a reply, and when the connection ends. The caller holds mux.mu.
+func (w *watchConn) endJoins() {
+	if w.joinTimer != nil {
+		w.joinTimer.Stop()
+	}
+	w.joining, w.joinTimer, w.stalled = nil, nil, false
 }
 
 func (w *watchConn) signal() {
@@ -87,6 +123,7 @@ func (w *watchConn) serve(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	m.conn = nil
+	w.endJoins()
 	m.mu.Unlock()
 
 	if err == nil && context.Cause(ctx) == errNoRequests {
@@ -167,6 +204,7 @@ func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
 	w.mux.mu.Lock()
 	defer w.mux.mu.Unlock()
 	w.inFlight--
+	w.endJoins()
 	w.signal()
 	return nil
 }

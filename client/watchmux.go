@@ -24,6 +24,7 @@ type feedCursor struct {
 	query    []string // the prefix and the options
 	position int64    // 0 means the present
 	started  bool     // a server has replied for the watch
+	joined   bool     // the watchMux has had a request of the watch
 	// giveUpAt is when the watch fails if it has not started and no server can be reached. Zero means never.
 	giveUpAt time.Time
 }
@@ -93,12 +94,19 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	if time.Now().Before(m.pollUntil) || len(r.cursor.query[0]) > sharedPrefixMax || m.conn == nil && m.endsBeforeFailover(r.ctx) {
 		return "", errMustPoll
 	}
+	if m.conn != nil && m.conn.stalled {
+		return "", errMustPoll
+	}
 	m.lastTag++
 	tag = decimal(m.lastTag)
 	m.requests[tag] = r
 	if m.conn != nil {
 		m.conn.send(tag)
 	}
+	if m.conn != nil && !r.cursor.joined {
+		m.conn.awaitJoin(tag)
+	}
+	r.cursor.joined = true
 	if !m.running {
 		m.running = true
 		go m.run()

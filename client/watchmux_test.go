@@ -162,6 +162,47 @@ func TestWatchesLeaveASilentConnection(t *testing.T) {
 	})
 }
 
+func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		_, read := f.first()
+		y := f.watch(f.t.Context(), "y", 10)
+		f.want("a KWATCH ADD 2 y SINCE 10")
+		f.want("a KWATCH READ slice")
+		time.Sleep(joinTime)
+		polls := map[string]feedCall{}
+		for range 3 {
+			c := <-f.calls
+			polls[c.line] = c
+		}
+		poll, ok := polls["a KCHANGES y SINCE 10"]
+		if _, cancelled := polls["a KWATCH CANCEL 2"]; !ok || !cancelled {
+			f.t.Fatalf("got the commands %v, want a poll and a cancellation", polls)
+		}
+		poll.reply("*2\r\n:20\r\n%s", oneChange)
+		if err := <-y; err != nil {
+			f.t.Fatal(err)
+		}
+		poll = f.want("a KCHANGES y SINCE 20 BLOCK 3000")
+		read.reply("*0")
+		poll.reply("*2\r\n:30\r\n%s", noChange)
+		f.want("a KWATCH ADD 3 y SINCE 30")
+	})
+}
+
+func TestSlowReplyMakesNoWatchPoll(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		x, _ := f.first()
+		f.watch(f.t.Context(), "y", 10)
+		time.Sleep(joinTime - time.Millisecond)
+		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
+		f.want("a KWATCH READ slice")
+		<-x // The time does not apply to its next request.
+		time.Sleep(2 * joinTime)
+		f.interrupt("a KWATCH ADD 3 x SINCE 20", ":20")
+		f.want("")
+	})
+}
+
 func TestTransientErrorMovesASettledConnection(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.first()

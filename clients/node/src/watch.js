@@ -61,6 +61,8 @@ export class Cursor {
   began = now();
   /** Whether a server has replied since then. The watch then outlasts any outage. */
   reached = false;
+  /** Whether the multiplexer has had a request of the watch. */
+  joined = false;
   #pool;
   #prefix;
   #meta;

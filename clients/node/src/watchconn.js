@@ -12,12 +12,19 @@ const BATCH_MAX = 512;
 const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
+/**
+ * How long a new watch waits for any reply on an existing connection before it polls. The server may be frozen, and a poll finds
+ * another one long before the READ is overdue.
+ */
+const JOIN_MS = 500;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
  * that READ early when the next batch arrives.
  */
 export class WatchConnection {
+  /** Whether the time of a new watch has ended, so that requests poll until the next reply. */
+  stalled = false;
   #mux;
   #connection;
   #server;
@@ -30,6 +37,12 @@ export class WatchConnection {
   #batchesInFlight = 0;
   #flushScheduled = false;
   #stopTimer = () => {};
+  /**
+   * The tags of the new watches since the last reply.
+   * @type {number[]}
+   */
+  #joining = [];
+  #stopJoinTimer = () => {};
   /**
    * Ends serve. It is undefined unless serve is running.
    * @type {((error?: Error) => void) | undefined}
@@ -64,6 +77,7 @@ export class WatchConnection {
       this.#end = (error) => {
         this.#end = undefined;
         this.#stopTimer();
+        this.#endJoins();
         unwatch();
         if (error) reject(error);
         else resolve();
@@ -80,6 +94,27 @@ export class WatchConnection {
   update(tag) {
     this.#unsent.add(tag);
     this.#scheduleFlush();
+  }
+
+  /**
+   * Makes the first request of a watch poll unless a reply arrives within JOIN_MS.
+   * @param {number} tag
+   * @returns {void}
+   */
+  awaitJoin(tag) {
+    if (!this.#end || this.#joining.push(tag) > 1) return;
+    const stall = () => {
+      this.stalled = true;
+      for (const joining of this.#joining.splice(0)) this.#mux.release(joining);
+    };
+    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS, stall));
+  }
+
+  /** @returns {void} */
+  #endJoins() {
+    this.#stopJoinTimer();
+    this.#joining.length = 0;
+    this.stalled = false;
   }
 
   /**
@@ -149,6 +184,7 @@ export class WatchConnection {
    */
   #receive(tag, reply) {
     if (!this.#end) return;
+    this.#endJoins();
     if (tag !== undefined) return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
     if (isReply(reply)) throw reply;
     this.#server.answered(this.#connection);

@@ -62,7 +62,7 @@ export class WatchMux {
   nextPage(cursor, signal) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (now() < this.#pollUntil) return resolve(undefined);
+      if (now() < this.#pollUntil || this.#connection?.stalled) return resolve(undefined);
       const tag = this.#nextTag++;
       const unwatch = signal && onAbort(signal, () => this.#cancel(tag, signal.reason));
       /** @type {(settle: (outcome: any) => void) => (outcome: any) => void} */
@@ -77,6 +77,8 @@ export class WatchMux {
         resolve(changes);
       };
       this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
+      if (!cursor.joined) this.#connection?.awaitJoin(tag);
+      cursor.joined = true;
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
     });
@@ -102,6 +104,17 @@ export class WatchMux {
     for (const server of this.#pool.servers) server.closeIdle(idle);
     this.#cancelled = 0;
     this.#delivered = false;
+  }
+
+  /**
+   * Makes a request poll, unless it has ended.
+   * @param {number} tag
+   * @returns {void}
+   */
+  release(tag) {
+    this.requests.get(tag)?.resolve(undefined);
+    if (this.requests.size > 0) this.#connection?.update(tag);
+    else this.#stop();
   }
 
   /** @returns {void} */

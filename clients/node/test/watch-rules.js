@@ -78,6 +78,42 @@ simulated("a stalled consumer has no request, and its connection returns to the 
   assert.equal(server.connections.size, 1);
 });
 
+simulated("a new watch polls while the connection is silent", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.dropConnections();
+  server.on("KCHANGES", [7n, page(7n)]);
+  const watch = client.watch("b", { since: 5n });
+  for (const waitMs of [500, 0]) {
+    const began = now();
+    assert.equal((await watch.next()).value.timestamp, 7n);
+    assert(Math.abs(now() - began - waitMs) < 10, `the page took ${now() - began} ms`);
+  }
+  assert.equal(server.received("KWATCH CANCEL").length, 1);
+  await sleep(6000);
+  const next = watch.next();
+  await sleep(1000);
+  server.emit("b", 8n, page(8n));
+  assert.equal((await next).value.timestamp, 8n);
+});
+
+simulated("a slow reply makes no watch poll", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.delayMs = 490;
+  const watch = client.watch("b", { since: 5n });
+  const next = watch.next();
+  await sleep(1000);
+  server.emit("b", 6n, page(6n));
+  await next;
+  await sleep(1000);
+  server.delayMs = 2000; // The time does not apply to its next request.
+  watch.next().catch(() => {});
+  await sleep(3000);
+  assert.deepEqual(server.received("KCHANGES"), []);
+  assert.deepEqual(added(server), ["a@5", "b@5", "b@6"]);
+});
+
 simulated("watches leave each silent connection within 6 s, and resume at their positions", async (client, server) => {
   first(client, "a");
   await sleep(10);

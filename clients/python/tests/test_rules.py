@@ -1229,7 +1229,42 @@ class Watches(unittest.TestCase):
         self.assertEqual(len(server.received("KWATCH OPEN")), 1)
 
     @simulated
+    async def test_a_new_watch_polls_while_the_connection_is_silent(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.drop_connections()
+        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
+        watch = client.watch("b", since=100)
+        for wait in (0.5, 0):
+            began = time.monotonic()
+            self.assertEqual((await anext(watch)).timestamp, 101)
+            self.assertAlmostEqual(time.monotonic() - began, wait, places=2)
+        self.assertEqual([command[2] for command in server.received("KWATCH CANCEL")], ["2"])
+        await asyncio.sleep(6)
+        wait = asyncio.ensure_future(anext(watch))
+        await asyncio.sleep(1)
+        server.notify("b", 102)
+        self.assertEqual((await wait).timestamp, 102)
+
+    @simulated
+    async def test_a_slow_reply_makes_no_watch_poll(self, client: Client, server: Server) -> None:
+        watch = client.watch("a")
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+        await start_watches(client, "b")
+        await anext(watch)
+        (connection,) = server.connections
+        for started, silence in ((client.watch("c", since=100), 0.49), (watch, 2)):
+            connection.silent = True
+            wait = asyncio.ensure_future(anext(started))
+            await asyncio.sleep(silence)
+            connection.silent = False
+            connection.wake()
+            await asyncio.sleep(1)
+            wait.cancel()
+        self.assertEqual(server.received("KCHANGES"), [])
+
+    @simulated
     async def test_a_silent_connection_is_left_with_the_positions(self, client: Client, server: Server) -> None:
+        self.enterContext(mock.patch("kahuna._multiplexer._JOIN_TIME", 60))  # so that new watches cause batches
         await start_watches(client, "a")
         server.notify("a", 150, changed=False)
         await start_watches(client, "b")

@@ -33,6 +33,9 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
+# How long a new watch waits for any reply on an existing connection before it polls. The server may be frozen, and a
+# poll finds another one long before the READ is overdue.
+_JOIN_TIME = 0.5
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
@@ -51,6 +54,7 @@ class Cursor:
     began: float
     timeout: float
     reached: bool = False  # whether a server has replied since the watch began
+    joined: bool = False  # whether a multiplexer has had a request of the watch
 
     @property
     def deadline(self) -> float:
@@ -93,11 +97,16 @@ class Multiplexer(Request):
         # The tags to add if they have a request, and otherwise to cancel.
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
+        self._joining: list[bytes] = []  # the tags of the new watches since the last reply
+        self.stalled = False  # whether their time has ended, so that requests poll until the next reply
 
     def add(self, request: PageRequest) -> None:
         """Begin a request. The caller holds the mutex."""
         request.tag = encode(next(self._tags))
         self.requests[request.tag] = request
+        if self._connection is not None and not request.cursor.joined:
+            self._joining.append(request.tag)
+        request.cursor.joined = True
         self._announce(request.tag)
 
     def cancel(self, request: PageRequest) -> None:
@@ -240,6 +249,7 @@ class Multiplexer(Request):
                 replies = await self._await_replies(link.connection)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
+                    self._end_joins()
                     self._apply(replies)
                     if not (self.requests or self._in_flight or self._unsent):
                         return
@@ -247,18 +257,39 @@ class Multiplexer(Request):
         finally:
             with self._mutex:
                 self._connection = None
+                self._end_joins()
             link.connection.close_wakeup()
+
+    def _end_joins(self) -> None:
+        self._joining.clear()
+        self.stalled = False
+
+    def _stall(self) -> None:
+        """Make the new watches poll."""
+        with self._mutex:
+            self.stalled = True
+            while self._joining:
+                if (tag := self._joining.pop()) in self.requests:
+                    self._finish(tag, MustPollError())
+                    self._announce(tag)
+            self._stop_if_idle()
 
     async def _await_replies(self, connection: Connection) -> list[Any]:
         """Return the next replies, and send the batches that become due meanwhile."""
         limit = SLICE + self._slack
         deadline = _clock.now() + limit
         extended = False
+        stalls_at = math.inf
         while True:
             while batch := self._next_batch():
                 connection.send(batch)
-            if replies := await connection.receive(max(0, deadline - _clock.now())):
+            if self._joining:
+                stalls_at = min(stalls_at, _clock.now() + _JOIN_TIME)
+            if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
                 return replies
+            if _clock.now() >= stalls_at:
+                self._stall()
+                stalls_at = math.inf
             deadline = max(deadline, connection.received + limit)  # a large reply may be arriving
             late = _clock.now() - deadline
             if late >= 0 and extended:

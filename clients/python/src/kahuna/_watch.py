@@ -170,7 +170,7 @@ class WatchingPool(Pool):
         if self._has_login_callback():
             raise MustPollError
         last = self._multiplexer
-        if last is not None and _clock.now() < last.poll_until:
+        if last is not None and (last.stalled or _clock.now() < last.poll_until):
             raise MustPollError
         if last is not None and last.scope.error() is None:
             return last
