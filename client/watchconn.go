@@ -16,8 +16,8 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
-	// joinTime is how long a new watch waits for any reply on an existing connection before it polls. The server may be
-	// frozen, and a poll finds another one long before the READ is overdue.
+	// joinTime is how long a joining watch waits for any reply on an existing connection before it polls. The server may
+	// have frozen before the watch came, and a poll finds another one long before the READ is overdue.
 	joinTime = 500 * time.Millisecond
 )
 
@@ -34,7 +34,7 @@ type watchConn struct {
 	// mux.mu guards the fields below.
 	unsent    []string    // tags to add if they have a request, and otherwise to cancel
 	inFlight  int         // batches
-	joining   []string    // tags of the new watches since the last reply to a READ
+	joining   []string    // tags of the joining watches since the last reply to a READ
 	joinTimer *time.Timer // limits their wait; nil if there are none
 	stalled   bool        // that timer has fired, so requests poll until the next reply
 }
@@ -57,7 +57,7 @@ func (w *watchConn) send(tag string) {
 	w.signal()
 }
 
-// awaitJoin makes the first request of a watch poll unless a READ is answered within joinTime. The caller holds mux.mu.
+// awaitJoin makes the request of a joining watch poll unless a READ is answered within joinTime. The caller holds mux.mu.
 func (w *watchConn) awaitJoin(tag string) {
 	w.joining = append(w.joining, tag)
 	if w.joinTimer != nil {

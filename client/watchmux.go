@@ -24,7 +24,9 @@ type feedCursor struct {
 	query    []string // the prefix and the options
 	position int64    // 0 means the present
 	started  bool     // a server has replied for the watch
-	joined   bool     // the watchMux has had a request of the watch
+	// joins is set for the next request of a watch that is new, or whose consumer has taken at least joinTime.
+	joins    bool
+	returned time.Time // when the consumer got its last page
 	// giveUpAt is when the watch fails if it has not started and no server can be reached. Zero means never.
 	giveUpAt time.Time
 }
@@ -103,10 +105,10 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	if m.conn != nil {
 		m.conn.send(tag)
 	}
-	if m.conn != nil && !r.cursor.joined {
+	if m.conn != nil && r.cursor.joins {
 		m.conn.awaitJoin(tag)
 	}
-	r.cursor.joined = true
+	r.cursor.joins = false
 	if !m.running {
 		m.running = true
 		go m.run()
@@ -222,7 +224,11 @@ func (m *watchMux) open(ctx context.Context, c *Client) error {
 	if c.conn.hasWatchSet {
 		return nil
 	}
-	_, err := m.pool.doBounded(ctx, c, true, "KWATCH", "OPEN")
+	limit := repeatPatience
+	if c.targets() > 1 { // OPEN needs no quorum, so it gets the time of a PING. Further watches wait for it.
+		limit = cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
+	}
+	_, err := m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
 	if refused(err) {
 		return errMustPoll
 	}

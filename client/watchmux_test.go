@@ -189,6 +189,35 @@ func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
 	})
 }
 
+func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		x, _ := f.first()
+		f.watch(f.t.Context(), "y", 10)
+		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
+		f.want("a KWATCH READ slice")
+		time.Sleep(joinTime)
+		<-x
+		began := time.Now()
+		for !strings.Contains((<-f.calls).line, "KCHANGES x SINCE 20") {
+		}
+		if took := time.Since(began); took.Truncate(10*time.Millisecond) != joinTime {
+			f.t.Errorf("the watch polled after %v", took)
+		}
+	})
+}
+
+func TestOpenGetsTheTimeOfAPing(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.watch(f.t.Context(), "x", 10)
+		f.want("a KWATCH OPEN")
+		time.Sleep(dialTimeoutDefault)
+		open := f.want("b KWATCH OPEN")
+		time.Sleep(dialTimeoutDefault - time.Millisecond)
+		open.reply("+OK")
+		f.want("b KWATCH ADD 1 x SINCE 10")
+	})
+}
+
 func TestSlowReplyMakesNoWatchPoll(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		x, _ := f.first()
@@ -196,7 +225,7 @@ func TestSlowReplyMakesNoWatchPoll(t *testing.T) {
 		time.Sleep(joinTime - time.Millisecond)
 		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
 		f.want("a KWATCH READ slice")
-		<-x // The time does not apply to its next request.
+		<-x // The time does not apply to the next request of a quick consumer.
 		time.Sleep(2 * joinTime)
 		f.interrupt("a KWATCH ADD 3 x SINCE 20", ":20")
 		f.want("")

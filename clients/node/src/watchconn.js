@@ -13,17 +13,17 @@ const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
 /**
- * How long a new watch waits for any reply on an existing connection before it polls. The server may be frozen, and a poll finds
- * another one long before the READ is overdue.
+ * How long a joining watch waits for any reply on an existing connection before it polls. The server may have frozen before the
+ * watch came, and a poll finds another one long before the READ is overdue.
  */
-const JOIN_MS = 500;
+export const JOIN_MS = 500;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
  * that READ early when the next batch arrives.
  */
 export class WatchConnection {
-  /** Whether the time of a new watch has ended, so that requests poll until the next reply. */
+  /** Whether the time of a joining watch has ended, so that requests poll until the next reply. */
   stalled = false;
   #mux;
   #connection;
@@ -38,7 +38,7 @@ export class WatchConnection {
   #flushScheduled = false;
   #stopTimer = () => {};
   /**
-   * The tags of the new watches since the last reply.
+   * The tags of the joining watches since the last reply.
    * @type {number[]}
    */
   #joining = [];
@@ -97,7 +97,7 @@ export class WatchConnection {
   }
 
   /**
-   * Makes the first request of a watch poll unless a reply arrives within JOIN_MS.
+   * Makes the request of a joining watch poll unless a reply arrives within JOIN_MS.
    * @param {number} tag
    * @returns {void}
    */

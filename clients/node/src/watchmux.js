@@ -4,7 +4,6 @@ import { detached } from "./caller.js";
 import { now } from "./clock.js";
 import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
-import { CALL_TIMEOUT_MS } from "./pool.js";
 import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
 import { WatchConnection } from "./watchconn.js";
 
@@ -77,8 +76,8 @@ export class WatchMux {
         resolve(changes);
       };
       this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
-      if (!cursor.joined) this.#connection?.awaitJoin(tag);
-      cursor.joined = true;
+      if (cursor.joins) this.#connection?.awaitJoin(tag);
+      cursor.joins = false;
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
     });
@@ -169,7 +168,7 @@ export class WatchMux {
     if (!connection.hasWatchSet) {
       /** @type {any[]} */
       const replies = [];
-      await connection.call([["KWATCH", "OPEN"]], CALL_TIMEOUT_MS, signal, replies);
+      await connection.call([["KWATCH", "OPEN"]], this.#pool.probeTimeoutMs, signal, replies); // like PING, it needs no quorum
       signal.throwIfAborted();
       if (isReply(replies[0])) {
         if (isTransient(classify(server.address, replies[0], true))) throw replies[0];

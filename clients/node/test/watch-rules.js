@@ -97,6 +97,31 @@ simulated("a new watch polls while the connection is silent", async (client, ser
   assert.equal((await next).value.timestamp, 8n);
 });
 
+simulated("the watch of a slow consumer polls while the connection is silent", async (client, server) => {
+  first(client, "a");
+  const watch = client.watch("b", { since: 5n });
+  const next = watch.next();
+  await sleep(10);
+  server.emit("b", 6n, page(6n));
+  await next;
+  server.dropConnections();
+  server.on("KCHANGES", [7n, page(7n)]);
+  await sleep(500);
+  const began = now();
+  assert.equal((await watch.next()).value.timestamp, 7n);
+  assert(now() - began < 510, `the page took ${now() - began} ms`);
+});
+
+simulated("OPEN gets the time of a PING", async (client, server) => {
+  server.delaysMs["KWATCH OPEN"] = 2010;
+  first(client, "a");
+  await sleep(100);
+  server.delaysMs["KWATCH OPEN"] = 1990;
+  await sleep(4100);
+  assert.deepEqual(added(server), ["a@5"]);
+  assert.equal(server.calls.at(-1).connection.address, "second:1");
+});
+
 simulated("a slow reply makes no watch poll", async (client, server) => {
   first(client, "a");
   await sleep(10);
@@ -106,8 +131,7 @@ simulated("a slow reply makes no watch poll", async (client, server) => {
   await sleep(1000);
   server.emit("b", 6n, page(6n));
   await next;
-  await sleep(1000);
-  server.delayMs = 2000; // The time does not apply to its next request.
+  server.delayMs = 2000; // The time does not apply to the next request of a quick consumer.
   watch.next().catch(() => {});
   await sleep(3000);
   assert.deepEqual(server.received("KCHANGES"), []);

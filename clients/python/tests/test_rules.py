@@ -1246,13 +1246,32 @@ class Watches(unittest.TestCase):
         self.assertEqual((await wait).timestamp, 102)
 
     @simulated
+    async def test_a_slow_consumer_polls_while_the_connection_is_silent(self, client: Client, server: Server) -> None:
+        watch = client.watch("a")
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+        await start_watches(client, "b")
+        await anext(watch)
+        server.drop_connections()
+        server.on("KCHANGES", [102, [[102, b"a", 2, b"value"]]])
+        await asyncio.sleep(0.5)
+        self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
+
+    @simulated
+    async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
+        server.delays = {"KWATCH OPEN": 2.01}
+        await start_watches(client, "a")
+        server.delays = {"KWATCH OPEN": 1.99}
+        await asyncio.sleep(4.1)
+        self.assertEqual(watched(server), [("second:1", ["a"])])
+
+    @simulated
     async def test_a_slow_reply_makes_no_watch_poll(self, client: Client, server: Server) -> None:
         watch = client.watch("a")
         asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
         await start_watches(client, "b")
         await anext(watch)
         (connection,) = server.connections
-        for started, silence in ((client.watch("c", since=100), 0.49), (watch, 2)):
+        for started, silence in ((watch, 2), (client.watch("c", since=100), 0.49)):
             connection.silent = True
             wait = asyncio.ensure_future(anext(started))
             await asyncio.sleep(silence)
@@ -1264,7 +1283,7 @@ class Watches(unittest.TestCase):
 
     @simulated
     async def test_a_silent_connection_is_left_with_the_positions(self, client: Client, server: Server) -> None:
-        self.enterContext(mock.patch("kahuna._multiplexer._JOIN_TIME", 60))  # so that new watches cause batches
+        self.enterContext(mock.patch("kahuna._multiplexer.JOIN_TIME", 60))  # so that new watches cause batches
         await start_watches(client, "a")
         server.notify("a", 150, changed=False)
         await start_watches(client, "b")

@@ -33,9 +33,9 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-# How long a new watch waits for any reply on an existing connection before it polls. The server may be frozen, and a
-# poll finds another one long before the READ is overdue.
-_JOIN_TIME = 0.5
+# How long a joining watch waits for any reply on an existing connection before it polls. The server may have frozen
+# before the watch came, and a poll finds another one long before the READ is overdue.
+JOIN_TIME = 0.5
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
@@ -54,7 +54,7 @@ class Cursor:
     began: float
     timeout: float
     reached: bool = False  # whether a server has replied since the watch began
-    joined: bool = False  # whether a multiplexer has had a request of the watch
+    joins: bool = False  # for the next request: whether the watch is new, or its consumer has taken JOIN_TIME
 
     @property
     def deadline(self) -> float:
@@ -97,16 +97,16 @@ class Multiplexer(Request):
         # The tags to add if they have a request, and otherwise to cancel.
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
-        self._joining: list[bytes] = []  # the tags of the new watches since the last reply
+        self._joining: list[bytes] = []  # the tags of the joining watches since the last reply
         self.stalled = False  # whether their time has ended, so that requests poll until the next reply
 
     def add(self, request: PageRequest) -> None:
         """Begin a request. The caller holds the mutex."""
         request.tag = encode(next(self._tags))
         self.requests[request.tag] = request
-        if self._connection is not None and not request.cursor.joined:
+        if self._connection is not None and request.cursor.joins:
             self._joining.append(request.tag)
-        request.cursor.joined = True
+        request.cursor.joins = False
         self._announce(request.tag)
 
     def cancel(self, request: PageRequest) -> None:
@@ -232,7 +232,7 @@ class Multiplexer(Request):
     async def _open(self, connection: Connection) -> bool:
         """Give a connection a watch set. Return False if the server refuses that permanently."""
         replies: list[Any] = []
-        await connection.call([_OPEN], CALL_TIMEOUT, replies)
+        await connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
         refused = isinstance(replies[0], ReplyError)
         if refused and is_transient(self._classify(replies[0])):
             raise replies[0]
@@ -265,7 +265,7 @@ class Multiplexer(Request):
         self.stalled = False
 
     def _stall(self) -> None:
-        """Make the new watches poll."""
+        """Make the joining watches poll."""
         with self._mutex:
             self.stalled = True
             while self._joining:
@@ -284,7 +284,7 @@ class Multiplexer(Request):
             while batch := self._next_batch():
                 connection.send(batch)
             if self._joining:
-                stalls_at = min(stalls_at, _clock.now() + _JOIN_TIME)
+                stalls_at = min(stalls_at, _clock.now() + JOIN_TIME)
             if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
                 return replies
             if _clock.now() >= stalls_at:

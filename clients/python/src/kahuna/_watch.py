@@ -9,7 +9,7 @@ from typing import Any
 
 from . import _clock
 from ._lifetime import Lifetime
-from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
+from ._multiplexer import JOIN_TIME, Cursor, Multiplexer, MustPollError, PageRequest
 from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
 from ._runtime import Event, ThreadRuntime, run_blocking
@@ -196,9 +196,16 @@ class Watch:
         position = None if since is None else encode(since)
         self._cursor = Cursor([self._prefix, *self._options, *filters], position, _clock.now(), pool.timeout)
         self._poller: Request | None = None  # exists while the watch polls
+        self._returned = -math.inf  # when the consumer got its last page
 
     async def next_page(self) -> list[Any]:
         """Return the next entries of the change feed, which may be none."""
+        self._cursor.joins = _clock.now() - self._returned >= JOIN_TIME
+        page = await self._read_page()
+        self._returned = _clock.now()
+        return page
+
+    async def _read_page(self) -> list[Any]:
         if self._cursor.position is None:
             self._cursor.position = await self._pool.find_present(self._scope)
             self._cursor.reached = self._cursor.position is not None
