@@ -16,8 +16,8 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
-	// joinTime is how long a joining watch waits for any reply on an existing connection before it polls. The server may
-	// have frozen before the watch came, and a poll finds another one long before the READ is overdue.
+	// joinTime is how long a joining watch waits at least for a reply on an existing connection before it polls. The server
+	// may have frozen before the watch came, and a poll finds another one long before the READ is overdue.
 	joinTime = 500 * time.Millisecond
 )
 
@@ -26,10 +26,11 @@ var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
 // watchConn is one connection of a watchMux. It sends batches of KWATCH ADD and CANCEL that end with a READ of one
 // slice. The server answers that READ early when the next batch arrives.
 type watchConn struct {
-	mux    *watchMux
-	client *Client
-	began  time.Time
-	wake   chan struct{}
+	mux      *watchMux
+	client   *Client
+	began    time.Time
+	joinWait time.Duration // joinTime and two round trips, because a poll on a slow link takes longer than the reply
+	wake     chan struct{}
 
 	// mux.mu guards the fields below.
 	unsent    []string    // tags to add if they have a request, and otherwise to cancel
@@ -46,7 +47,7 @@ type watchBatch struct {
 }
 
 func newWatchConn(m *watchMux, c *Client) *watchConn {
-	return &watchConn{mux: m, client: c, began: time.Now(), wake: make(chan struct{}, 1)}
+	return &watchConn{mux: m, client: c, began: time.Now(), joinWait: joinTime + 2*c.conn.openTime, wake: make(chan struct{}, 1)}
 }
 
 func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
@@ -57,14 +58,14 @@ func (w *watchConn) send(tag string) {
 	w.signal()
 }
 
-// awaitJoin makes the request of a joining watch poll unless a READ is answered within joinTime. The caller holds mux.mu.
+// awaitJoin makes the request of a joining watch poll unless a READ is answered within joinWait. The caller holds mux.mu.
 func (w *watchConn) awaitJoin(tag string) {
 	w.joining = append(w.joining, tag)
 	if w.joinTimer != nil {
 		return
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(joinTime, func() {
+	timer = time.AfterFunc(w.joinWait, func() {
 		w.mux.mu.Lock()
 		defer w.mux.mu.Unlock()
 		if w.joinTimer != timer {

@@ -228,12 +228,13 @@ func (m *watchMux) open(ctx context.Context, c *Client) error {
 	if c.targets() > 1 { // OPEN needs no quorum, so it gets the time of a PING. Further watches wait for it.
 		limit = cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
 	}
+	began := time.Now()
 	_, err := m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
 	if refused(err) {
 		return errMustPoll
 	}
 	if err == nil {
-		c.conn.hasWatchSet = true
+		c.conn.hasWatchSet, c.conn.openTime = true, time.Since(began)
 	}
 	return err
 }

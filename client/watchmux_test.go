@@ -189,6 +189,28 @@ func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
 	})
 }
 
+// untilPoll returns the time until the next KCHANGES, in units of 10 ms. It gives up after a minute.
+func (f *feedServers) untilPoll() time.Duration {
+	began := time.Now()
+	for time.Since(began) < time.Minute && !strings.Contains((<-f.calls).line, "KCHANGES") {
+	}
+	return time.Since(began).Truncate(10 * time.Millisecond)
+}
+
+func TestJoiningWatchAllowsForASlowLink(t *testing.T) {
+	const roundTrip = 800 * time.Millisecond
+	withFeedServers(t, func(f *feedServers) {
+		f.watch(f.t.Context(), "x", 10)
+		open := f.want("a KWATCH OPEN")
+		time.Sleep(roundTrip)
+		open.reply("+OK")
+		f.watch(f.t.Context(), "y", 10)
+		if took := f.untilPoll(); took != joinTime+2*roundTrip {
+			f.t.Errorf("the watch polled after %v", took)
+		}
+	})
+}
+
 func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		x, _ := f.first()
@@ -197,10 +219,7 @@ func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
 		f.want("a KWATCH READ slice")
 		time.Sleep(joinTime)
 		<-x
-		began := time.Now()
-		for !strings.Contains((<-f.calls).line, "KCHANGES x SINCE 20") {
-		}
-		if took := time.Since(began); took.Truncate(10*time.Millisecond) != joinTime {
+		if took := f.untilPoll(); took != joinTime {
 			f.t.Errorf("the watch polled after %v", took)
 		}
 	})

@@ -13,8 +13,8 @@ const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
 /**
- * How long a joining watch waits for any reply on an existing connection before it polls. The server may have frozen before the
- * watch came, and a poll finds another one long before the READ is overdue.
+ * How long a joining watch waits at least for a reply on an existing connection before it polls. The server may have frozen before
+ * the watch came, and a poll finds another one long before the READ is overdue.
  */
 export const JOIN_MS = 500;
 
@@ -97,7 +97,8 @@ export class WatchConnection {
   }
 
   /**
-   * Makes the request of a joining watch poll unless a reply arrives within JOIN_MS.
+   * Makes the request of a joining watch poll unless a reply arrives within JOIN_MS and two round trips. On a slow link, a poll takes
+   * longer than the reply.
    * @param {number} tag
    * @returns {void}
    */
@@ -107,7 +108,7 @@ export class WatchConnection {
       this.stalled = true;
       for (const joining of this.#joining.splice(0)) this.#mux.release(joining);
     };
-    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS, stall));
+    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS + 2 * this.#connection.openMs, stall));
   }
 
   /** @returns {void} */

@@ -168,6 +168,7 @@ export class WatchMux {
     if (!connection.hasWatchSet) {
       /** @type {any[]} */
       const replies = [];
+      const began = now();
       await connection.call([["KWATCH", "OPEN"]], this.#pool.probeTimeoutMs, signal, replies); // like PING, it needs no quorum
       signal.throwIfAborted();
       if (isReply(replies[0])) {
@@ -176,6 +177,7 @@ export class WatchMux {
         return;
       }
       connection.hasWatchSet = true;
+      connection.openMs = now() - began;
     }
     this.#connection = new WatchConnection(this, connection, server);
     await this.#connection.serve(signal);

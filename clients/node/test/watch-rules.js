@@ -112,6 +112,17 @@ simulated("the watch of a slow consumer polls while the connection is silent", a
   assert(now() - began < 510, `the page took ${now() - began} ms`);
 });
 
+simulated("a joining watch allows for a slow link", async (client, server) => {
+  server.delaysMs["KWATCH OPEN"] = 800;
+  first(client, "a");
+  await sleep(1000);
+  server.dropConnections();
+  server.on("KCHANGES", [7n, page(7n)]);
+  const began = now();
+  assert.equal(await first(client, "b"), 7n);
+  assert(Math.abs(now() - began - (500 + 2 * 800)) < 10, `the page took ${now() - began} ms`);
+});
+
 simulated("OPEN gets the time of a PING", async (client, server) => {
   server.delaysMs["KWATCH OPEN"] = 2010;
   first(client, "a");

@@ -1257,6 +1257,17 @@ class Watches(unittest.TestCase):
         self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
 
     @simulated
+    async def test_a_joining_watch_allows_for_a_slow_link(self, client: Client, server: Server) -> None:
+        server.delays = {"KWATCH OPEN": 0.8}
+        await start_watches(client, "a")
+        await asyncio.sleep(1)
+        server.drop_connections()
+        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
+        began = time.monotonic()
+        await anext(client.watch("b", since=100))
+        self.assertAlmostEqual(time.monotonic() - began, 0.5 + 2 * 0.8, places=2)
+
+    @simulated
     async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
         server.delays = {"KWATCH OPEN": 2.01}
         await start_watches(client, "a")

@@ -33,8 +33,8 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-# How long a joining watch waits for any reply on an existing connection before it polls. The server may have frozen
-# before the watch came, and a poll finds another one long before the READ is overdue.
+# How long a joining watch waits at least for a reply on an existing connection before it polls. The server may have
+# frozen before the watch came, and a poll finds another one long before the READ is overdue.
 JOIN_TIME = 0.5
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
@@ -219,7 +219,7 @@ class Multiplexer(Request):
         self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
     ) -> None:
         """Serve the requests on one link. The attempt succeeds once there are none."""
-        link.has_watch_set = link.has_watch_set or await self._open(link.connection)
+        link.has_watch_set = link.has_watch_set or await self._open(link)
         if link.has_watch_set and link.connection.open_wakeup():
             await self._carry(link)
         else:
@@ -229,10 +229,12 @@ class Multiplexer(Request):
                     request.cursor.reached = True
         replies.append(None)
 
-    async def _open(self, connection: Connection) -> bool:
+    async def _open(self, link: Link) -> bool:
         """Give a connection a watch set. Return False if the server refuses that permanently."""
         replies: list[Any] = []
-        await connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
+        began = _clock.now()
+        await link.connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
+        link.open_time = _clock.now() - began
         refused = isinstance(replies[0], ReplyError)
         if refused and is_transient(self._classify(replies[0])):
             raise replies[0]
@@ -241,12 +243,13 @@ class Multiplexer(Request):
     async def _carry(self, link: Link) -> None:
         self._in_flight.clear()
         self._batches = 0
+        join_wait = JOIN_TIME + 2 * link.open_time  # a poll on a slow link takes longer than the reply
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
         try:
             while self.scope.error() is None:
-                replies = await self._await_replies(link.connection)
+                replies = await self._await_replies(link.connection, join_wait)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
                     self._end_joins()
@@ -274,7 +277,7 @@ class Multiplexer(Request):
                     self._announce(tag)
             self._stop_if_idle()
 
-    async def _await_replies(self, connection: Connection) -> list[Any]:
+    async def _await_replies(self, connection: Connection, join_wait: float) -> list[Any]:
         """Return the next replies, and send the batches that become due meanwhile."""
         limit = SLICE + self._slack
         deadline = _clock.now() + limit
@@ -284,7 +287,7 @@ class Multiplexer(Request):
             while batch := self._next_batch():
                 connection.send(batch)
             if self._joining:
-                stalls_at = min(stalls_at, _clock.now() + JOIN_TIME)
+                stalls_at = min(stalls_at, _clock.now() + join_wait)
             if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
                 return replies
             if _clock.now() >= stalls_at:
