@@ -27,9 +27,8 @@ type conn struct {
 	plainWaits bool
 	// hasWatchSet is set after KWATCH OPEN.
 	hasWatchSet bool
-	openTime    time.Duration // how long KWATCH OPEN has taken
-	unread      int           // replies to the commands that were sent
-	unusable    bool          // set by any error but a timeout before the first byte of a reply
+	unread      int  // replies to the commands that were sent
+	unusable    bool // set by any error but a timeout before the first byte of a reply
 }
 
 func newConn(nc net.Conn, target string) *conn {

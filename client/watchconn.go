@@ -16,7 +16,7 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
-	// joinTime is how long a joining watch waits at least for a reply on an existing connection before it polls. The server
+	// joinTime is how long a joining watch waits for any reply on an existing connection before it also polls. The server
 	// may have frozen before the watch came, and a poll finds another one long before the READ is overdue.
 	joinTime = 500 * time.Millisecond
 )
@@ -26,18 +26,17 @@ var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
 // watchConn is one connection of a watchMux. It sends batches of KWATCH ADD and CANCEL that end with a READ of one
 // slice. The server answers that READ early when the next batch arrives.
 type watchConn struct {
-	mux      *watchMux
-	client   *Client
-	began    time.Time
-	joinWait time.Duration // joinTime and two round trips, because a poll on a slow link takes longer than the reply
-	wake     chan struct{}
+	mux    *watchMux
+	client *Client
+	began  time.Time
+	wake   chan struct{}
 
 	// mux.mu guards the fields below.
-	unsent    []string    // tags to add if they have a request, and otherwise to cancel
-	inFlight  int         // batches
-	joining   []string    // tags of the joining watches since the last reply to a READ
-	joinTimer *time.Timer // limits their wait; nil if there are none
-	stalled   bool        // that timer has fired, so requests poll until the next reply
+	unsent    []string       // tags to add if they have a request, and otherwise to cancel
+	inFlight  int            // batches
+	joining   []*pageRequest // of the joining watches since the last reply to a READ
+	joinTimer *time.Timer    // limits their wait; nil if there are none
+	stalled   bool           // that timer has fired, so new requests have a backup until the next reply
 }
 
 // watchBatch is a command for each tag, and then a READ unless no request is left.
@@ -47,7 +46,7 @@ type watchBatch struct {
 }
 
 func newWatchConn(m *watchMux, c *Client) *watchConn {
-	return &watchConn{mux: m, client: c, began: time.Now(), joinWait: joinTime + 2*c.conn.openTime, wake: make(chan struct{}, 1)}
+	return &watchConn{mux: m, client: c, began: time.Now(), wake: make(chan struct{}, 1)}
 }
 
 func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
@@ -58,23 +57,29 @@ func (w *watchConn) send(tag string) {
 	w.signal()
 }
 
-// awaitJoin makes the request of a joining watch poll unless a READ is answered within joinWait. The caller holds mux.mu.
-func (w *watchConn) awaitJoin(tag string) {
-	w.joining = append(w.joining, tag)
+// limitWait gives a new request a backup if the connection has stalled. For a joining watch, it has stalled unless a READ
+// is answered within joinTime. The caller holds mux.mu.
+func (w *watchConn) limitWait(r *pageRequest) {
+	if w.stalled {
+		close(r.stalled)
+	}
+	if w.stalled || !r.cursor.joins {
+		return
+	}
+	w.joining = append(w.joining, r)
 	if w.joinTimer != nil {
 		return
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(w.joinWait, func() {
+	timer = time.AfterFunc(joinTime, func() {
 		w.mux.mu.Lock()
 		defer w.mux.mu.Unlock()
 		if w.joinTimer != timer {
 			return
 		}
 		w.stalled = true
-		for _, tag := range w.joining {
-			w.mux.finish(tag, nil, errMustPoll)
-			w.send(tag)
+		for _, r := range w.joining {
+			close(r.stalled)
 		}
 	})
 	w.joinTimer = timer

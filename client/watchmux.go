@@ -47,6 +47,7 @@ type pageRequest struct {
 	ctx       context.Context // of the watch
 	cursor    *feedCursor
 	uncertain error         // the last failure after which a server may have had the request
+	stalled   chan struct{} // closed when the watch should also poll
 	done      chan struct{} // closed when the fields below are set
 	entries   []Reply
 	err       error
@@ -77,17 +78,47 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 	if err := cmp.Or(ctx.Err(), context.Cause(m.pool.open)); err != nil {
 		return nil, err
 	}
-	r := &pageRequest{ctx: ctx, cursor: cursor, done: make(chan struct{})}
+	r := &pageRequest{ctx: ctx, cursor: cursor, stalled: make(chan struct{}), done: make(chan struct{})}
 	tag, err := m.add(r)
 	if err != nil {
 		return nil, err
 	}
 	select {
 	case <-r.done:
+	case <-r.stalled:
+		m.pollAsBackup(tag, r)
 	case <-ctx.Done():
 		m.cancel(ctx, tag)
 	}
 	return r.entries, r.err
+}
+
+// pollAsBackup polls for the page of a request, and returns when the request has ended. The earlier outcome counts.
+func (m *watchMux) pollAsBackup(tag string, r *pageRequest) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	go func() {
+		<-r.done
+		cancel()
+	}()
+	m.mu.Lock()
+	polled := *r.cursor
+	m.mu.Unlock()
+	hadPosition := polled.position != 0
+	entries, err := m.pool.pollPage(ctx, &polled)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.requests[tag] == nil {
+		return
+	}
+	if err == nil && (hadPosition || r.cursor.position == 0) { // A watch keeps the first present that it has learned.
+		r.cursor.advance(polled.position)
+	}
+	m.finish(tag, entries, err)
+	if m.conn != nil {
+		m.conn.send(tag)
+	}
 }
 
 func (m *watchMux) add(r *pageRequest) (tag string, err error) {
@@ -96,17 +127,12 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	if time.Now().Before(m.pollUntil) || len(r.cursor.query[0]) > sharedPrefixMax || m.conn == nil && m.endsBeforeFailover(r.ctx) {
 		return "", errMustPoll
 	}
-	if m.conn != nil && m.conn.stalled {
-		return "", errMustPoll
-	}
 	m.lastTag++
 	tag = decimal(m.lastTag)
 	m.requests[tag] = r
 	if m.conn != nil {
 		m.conn.send(tag)
-	}
-	if m.conn != nil && r.cursor.joins {
-		m.conn.awaitJoin(tag)
+		m.conn.limitWait(r)
 	}
 	r.cursor.joins = false
 	if !m.running {
@@ -228,13 +254,12 @@ func (m *watchMux) open(ctx context.Context, c *Client) error {
 	if c.targets() > 1 { // OPEN needs no quorum, so it gets the time of a PING. Further watches wait for it.
 		limit = cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
 	}
-	began := time.Now()
 	_, err := m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
 	if refused(err) {
 		return errMustPoll
 	}
 	if err == nil {
-		c.conn.hasWatchSet, c.conn.openTime = true, time.Since(began)
+		c.conn.hasWatchSet = true
 	}
 	return err
 }

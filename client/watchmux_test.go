@@ -169,23 +169,29 @@ func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
 		f.want("a KWATCH ADD 2 y SINCE 10")
 		f.want("a KWATCH READ slice")
 		time.Sleep(joinTime)
-		polls := map[string]feedCall{}
-		for range 3 {
-			c := <-f.calls
-			polls[c.line] = c
-		}
-		poll, ok := polls["a KCHANGES y SINCE 10"]
-		if _, cancelled := polls["a KWATCH CANCEL 2"]; !ok || !cancelled {
-			f.t.Fatalf("got the commands %v, want a poll and a cancellation", polls)
-		}
-		poll.reply("*2\r\n:20\r\n%s", oneChange)
+		f.want("a KCHANGES y SINCE 10").reply("*2\r\n:20\r\n%s", oneChange)
+		f.want("a KWATCH CANCEL 2")
+		f.want("a KWATCH READ slice")
 		if err := <-y; err != nil {
 			f.t.Fatal(err)
 		}
-		poll = f.want("a KCHANGES y SINCE 20 BLOCK 3000")
+		synctest.Wait()
+		calls := map[string]feedCall{}
+		for len(f.calls) > 0 {
+			c := <-f.calls
+			calls[c.line] = c
+		}
+		poll, ok := calls["a KCHANGES y SINCE 20 BLOCK 3000"]
+		if !ok {
+			f.t.Fatalf("got the commands %v, want a poll", calls)
+		}
 		read.reply("*0")
 		poll.reply("*2\r\n:30\r\n%s", noChange)
-		f.want("a KWATCH ADD 3 y SINCE 30")
+		for len(f.calls) > 0 {
+			if c := <-f.calls; !strings.Contains(c.line, "KWATCH") {
+				f.t.Errorf("got %q after the connection has replied", c.line)
+			}
+		}
 	})
 }
 
@@ -197,17 +203,24 @@ func (f *feedServers) untilPoll() time.Duration {
 	return time.Since(began).Truncate(10 * time.Millisecond)
 }
 
-func TestJoiningWatchAllowsForASlowLink(t *testing.T) {
-	const roundTrip = 800 * time.Millisecond
+// A link that has become slow delivers the page before the poll does.
+func TestLateReplyEndsTheBackup(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		f.watch(f.t.Context(), "x", 10)
-		open := f.want("a KWATCH OPEN")
-		time.Sleep(roundTrip)
-		open.reply("+OK")
-		f.watch(f.t.Context(), "y", 10)
-		if took := f.untilPoll(); took != joinTime+2*roundTrip {
-			f.t.Errorf("the watch polled after %v", took)
+		_, read := f.first()
+		y := f.watch(f.t.Context(), "y", 10)
+		f.untilPoll()
+		read.reply("*0\r\n:10")
+		read.event(2, 20, oneChange, noError)
+		began := time.Now()
+		if err := <-y; err != nil || time.Since(began) > 0 {
+			f.t.Fatalf("the page came after %v with %v", time.Since(began), err)
 		}
+		for range 2 {
+			if (<-f.calls).line == "a KWATCH ADD 3 y SINCE 20" {
+				return
+			}
+		}
+		f.t.Error("the watch has not continued after its page")
 	})
 }
 

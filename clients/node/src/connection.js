@@ -132,8 +132,6 @@ export class Connection {
   peer;
   /** Whether the server has accepted KWATCH OPEN. */
   hasWatchSet = false;
-  /** How long KWATCH OPEN has taken. */
-  openMs = 0;
   /**
    * After an OverdueError, it resolves to all replies of that call.
    * @type {Promise<any[]> | undefined}

@@ -129,10 +129,18 @@ export class Cursor {
    */
   async #poll() {
     this.#poller ??= new Request(this.#pool, { signal: this.#signal });
-    const args = ["KCHANGES", ...this.query];
-    const [position, changes] = await this.#poller.run("read", args, { deadline: Infinity, wait: ["BLOCK", Infinity], newOptions: this.filters });
+    const [position, changes] = await this.readChanges(this.#poller);
     this.position = position;
     this.reached = true;
     return changes;
+  }
+
+  /**
+   * Returns the next position and a page, without advancing the cursor.
+   * @param {Request} poller
+   * @returns {Promise<[position: bigint, changes: any[]]>}
+   */
+  readChanges(poller) {
+    return poller.run("read", ["KCHANGES", ...this.query], { deadline: Infinity, wait: ["BLOCK", Infinity], newOptions: this.filters });
   }
 }

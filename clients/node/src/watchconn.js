@@ -13,7 +13,7 @@ const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
 /**
- * How long a joining watch waits at least for a reply on an existing connection before it polls. The server may have frozen before
+ * How long a joining watch waits for any reply on an existing connection before it also polls. The server may have frozen before
  * the watch came, and a poll finds another one long before the READ is overdue.
  */
 export const JOIN_MS = 500;
@@ -23,7 +23,7 @@ export const JOIN_MS = 500;
  * that READ early when the next batch arrives.
  */
 export class WatchConnection {
-  /** Whether the time of a joining watch has ended, so that requests poll until the next reply. */
+  /** Whether the time of a joining watch has ended, so that new requests have a backup until the next reply. */
   stalled = false;
   #mux;
   #connection;
@@ -97,8 +97,7 @@ export class WatchConnection {
   }
 
   /**
-   * Makes the request of a joining watch poll unless a reply arrives within JOIN_MS and two round trips. On a slow link, a poll takes
-   * longer than the reply.
+   * Gives the request of a joining watch a backup unless a reply arrives within JOIN_MS.
    * @param {number} tag
    * @returns {void}
    */
@@ -106,9 +105,9 @@ export class WatchConnection {
     if (!this.#end || this.#joining.push(tag) > 1) return;
     const stall = () => {
       this.stalled = true;
-      for (const joining of this.#joining.splice(0)) this.#mux.release(joining);
+      for (const joining of this.#joining.splice(0)) void this.#mux.pollAsBackup(joining);
     };
-    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS + 2 * this.#connection.openMs, stall));
+    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS, stall));
   }
 
   /** @returns {void} */

@@ -16,6 +16,7 @@ const POLL_MS = 60_000;
  * @property {import("./watch.js").Cursor} cursor
  * @property {(changes: any[] | undefined) => void} resolve
  * @property {(error: unknown) => void} reject
+ * @property {AbortController} [backup] ends a poll for the same page
  */
 
 /**
@@ -61,11 +62,12 @@ export class WatchMux {
   nextPage(cursor, signal) {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (now() < this.#pollUntil || this.#connection?.stalled) return resolve(undefined);
+      if (now() < this.#pollUntil) return resolve(undefined);
       const tag = this.#nextTag++;
       const unwatch = signal && onAbort(signal, () => this.#cancel(tag, signal.reason));
       /** @type {(settle: (outcome: any) => void) => (outcome: any) => void} */
       const removing = (settle) => (outcome) => {
+        this.requests.get(tag)?.backup?.abort();
         this.requests.delete(tag);
         unwatch?.();
         settle(outcome);
@@ -76,7 +78,8 @@ export class WatchMux {
         resolve(changes);
       };
       this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
-      if (cursor.joins) this.#connection?.awaitJoin(tag);
+      if (this.#connection?.stalled) void detached(() => this.pollAsBackup(tag));
+      else if (cursor.joins) this.#connection?.awaitJoin(tag);
       cursor.joins = false;
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
@@ -106,12 +109,25 @@ export class WatchMux {
   }
 
   /**
-   * Makes a request poll, unless it has ended.
+   * Polls for the page of a request, unless it has ended. The earlier outcome counts. It is never rejected.
    * @param {number} tag
-   * @returns {void}
+   * @returns {Promise<void>}
    */
-  release(tag) {
-    this.requests.get(tag)?.resolve(undefined);
+  async pollAsBackup(tag) {
+    const request = this.requests.get(tag);
+    if (!request) return;
+    request.backup = new AbortController();
+    const { cursor, backup } = request;
+    try {
+      const [position, changes] = await cursor.readChanges(new Request(this.#pool, { signal: backup.signal }));
+      if (backup.signal.aborted) return;
+      cursor.position = position;
+      cursor.reached = true;
+      request.resolve(changes);
+    } catch (error) {
+      if (backup.signal.aborted) return;
+      request.reject(error);
+    }
     if (this.requests.size > 0) this.#connection?.update(tag);
     else this.#stop();
   }
@@ -168,7 +184,6 @@ export class WatchMux {
     if (!connection.hasWatchSet) {
       /** @type {any[]} */
       const replies = [];
-      const began = now();
       await connection.call([["KWATCH", "OPEN"]], this.#pool.probeTimeoutMs, signal, replies); // like PING, it needs no quorum
       signal.throwIfAborted();
       if (isReply(replies[0])) {
@@ -177,7 +192,6 @@ export class WatchMux {
         return;
       }
       connection.hasWatchSet = true;
-      connection.openMs = now() - began;
     }
     this.#connection = new WatchConnection(this, connection, server);
     await this.#connection.serve(signal);

@@ -89,7 +89,7 @@ simulated("a new watch polls while the connection is silent", async (client, ser
     assert.equal((await watch.next()).value.timestamp, 7n);
     assert(Math.abs(now() - began - waitMs) < 10, `the page took ${now() - began} ms`);
   }
-  assert.equal(server.received("KWATCH CANCEL").length, 1);
+  assert.equal(server.received("KWATCH CANCEL")[0][2], "2");
   await sleep(6000);
   const next = watch.next();
   await sleep(1000);
@@ -112,15 +112,19 @@ simulated("the watch of a slow consumer polls while the connection is silent", a
   assert(now() - began < 510, `the page took ${now() - began} ms`);
 });
 
-simulated("a joining watch allows for a slow link", async (client, server) => {
-  server.delaysMs["KWATCH OPEN"] = 800;
+simulated("a late reply ends the backup", async (client, server) => {
   first(client, "a");
-  await sleep(1000);
-  server.dropConnections();
-  server.on("KCHANGES", [7n, page(7n)]);
+  await sleep(10);
+  server.delayMs = 800;
+  server.on("KCHANGES", SILENCE);
   const began = now();
-  assert.equal(await first(client, "b"), 7n);
-  assert(Math.abs(now() - began - (500 + 2 * 800)) < 10, `the page took ${now() - began} ms`);
+  const timestamp = first(client, "b");
+  await sleep(10);
+  server.emit("b", 6n, page(6n));
+  assert.equal(await timestamp, 6n);
+  assert(now() - began < 820, `the page took ${now() - began} ms`);
+  await sleep(10);
+  assert.deepEqual([server.connections.size, open(server).length], [2, 1]);
 });
 
 simulated("OPEN gets the time of a PING", async (client, server) => {

@@ -1238,7 +1238,7 @@ class Watches(unittest.TestCase):
             began = time.monotonic()
             self.assertEqual((await anext(watch)).timestamp, 101)
             self.assertAlmostEqual(time.monotonic() - began, wait, places=2)
-        self.assertEqual([command[2] for command in server.received("KWATCH CANCEL")], ["2"])
+        self.assertEqual(server.received("KWATCH CANCEL")[0][2], "2")
         await asyncio.sleep(6)
         wait = asyncio.ensure_future(anext(watch))
         await asyncio.sleep(1)
@@ -1257,15 +1257,20 @@ class Watches(unittest.TestCase):
         self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
 
     @simulated
-    async def test_a_joining_watch_allows_for_a_slow_link(self, client: Client, server: Server) -> None:
-        server.delays = {"KWATCH OPEN": 0.8}
+    async def test_a_late_reply_ends_the_backup(self, client: Client, server: Server) -> None:
         await start_watches(client, "a")
-        await asyncio.sleep(1)
-        server.drop_connections()
-        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
-        began = time.monotonic()
-        await anext(client.watch("b", since=100))
-        self.assertAlmostEqual(time.monotonic() - began, 0.5 + 2 * 0.8, places=2)
+        server.on("KCHANGES", SILENCE)
+        (connection,) = server.connections
+        connection.silent = True
+        (wait,) = await start_watches(client, "b", since=100)
+        await asyncio.sleep(0.7)
+        self.assertEqual(len(server.received("KCHANGES")), 1)
+        connection.silent = False
+        connection.wake()
+        await asyncio.sleep(0.01)
+        server.notify("b", 101)
+        self.assertEqual((await asyncio.wait_for(wait, 0.01)).timestamp, 101)
+        self.assertEqual(watched(server), [("first:1", ["a"])])
 
     @simulated
     async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:

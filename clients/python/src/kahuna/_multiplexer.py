@@ -26,14 +26,14 @@ from ._request import (
     millis,
 )
 from ._runtime import Event
-from .errors import KahunaError, UnavailableError
+from .errors import CancelledError, KahunaError, UnavailableError
 
 _BATCH_MAX = 512  # commands
 _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-# How long a joining watch waits at least for a reply on an existing connection before it polls. The server may have
+# How long a joining watch waits for any reply on an existing connection before it also polls. The server may have
 # frozen before the watch came, and a poll finds another one long before the READ is overdue.
 JOIN_TIME = 0.5
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
@@ -68,9 +68,15 @@ class PageRequest:
     """The wait of one watch for its next page."""
 
     cursor: Cursor
-    done: Event
+    scope: Lifetime  # of the watch
+    done: Event  # also set when the request gets a backup
+    backup: Lifetime | None = None  # the scope of a poll for the same page; it ends with the request
     tag: bytes = b""
-    outcome: list[Any] | Exception = field(default_factory=list)  # the page, once done is set
+    outcome: list[Any] | Exception = field(default_factory=list)  # the page, once the request has ended
+
+    def end_backup(self) -> None:
+        if self.backup is not None:
+            self.backup.end(CancelledError("the request for the page has ended"))
 
 
 class Multiplexer(Request):
@@ -98,13 +104,15 @@ class Multiplexer(Request):
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
         self._joining: list[bytes] = []  # the tags of the joining watches since the last reply
-        self.stalled = False  # whether their time has ended, so that requests poll until the next reply
+        self._stalled = False  # whether their time has ended, so that new requests have a backup until the next reply
 
     def add(self, request: PageRequest) -> None:
         """Begin a request. The caller holds the mutex."""
         request.tag = encode(next(self._tags))
         self.requests[request.tag] = request
-        if self._connection is not None and request.cursor.joins:
+        if self._stalled:
+            self._request_backup(request)
+        elif self._connection is not None and request.cursor.joins:
             self._joining.append(request.tag)
         request.cursor.joins = False
         self._announce(request.tag)
@@ -117,6 +125,15 @@ class Multiplexer(Request):
             self.requests.pop(request.tag, None)
             if not self._stop_if_idle():
                 self._announce(request.tag)
+
+    def finish_by_backup(self, request: PageRequest, position: bytes, page: list[Any]) -> None:
+        """End a request with the result of its backup, unless it has ended."""
+        with self._mutex:
+            if request.tag in self.requests:
+                request.cursor.position = position
+                request.cursor.reached = True
+                request.outcome = page
+                self.cancel(request)
 
     def stop(self) -> None:
         """End the scope. The watches of any remaining requests try again."""
@@ -151,8 +168,10 @@ class Multiplexer(Request):
             self._connection.wake()
 
     def _finish(self, tag: bytes, outcome: list[Any] | Exception) -> None:
-        request = self.requests.pop(tag)
-        request.outcome = outcome
+        request = self.requests[tag]
+        request.outcome = outcome  # it comes first, because cancel looks for the tag without the mutex
+        del self.requests[tag]
+        request.end_backup()
         request.done.set()
 
     def _finish_all(self, error: Exception) -> None:
@@ -219,7 +238,7 @@ class Multiplexer(Request):
         self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
     ) -> None:
         """Serve the requests on one link. The attempt succeeds once there are none."""
-        link.has_watch_set = link.has_watch_set or await self._open(link)
+        link.has_watch_set = link.has_watch_set or await self._open(link.connection)
         if link.has_watch_set and link.connection.open_wakeup():
             await self._carry(link)
         else:
@@ -229,12 +248,10 @@ class Multiplexer(Request):
                     request.cursor.reached = True
         replies.append(None)
 
-    async def _open(self, link: Link) -> bool:
+    async def _open(self, connection: Connection) -> bool:
         """Give a connection a watch set. Return False if the server refuses that permanently."""
         replies: list[Any] = []
-        began = _clock.now()
-        await link.connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
-        link.open_time = _clock.now() - began
+        await connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
         refused = isinstance(replies[0], ReplyError)
         if refused and is_transient(self._classify(replies[0])):
             raise replies[0]
@@ -243,13 +260,12 @@ class Multiplexer(Request):
     async def _carry(self, link: Link) -> None:
         self._in_flight.clear()
         self._batches = 0
-        join_wait = JOIN_TIME + 2 * link.open_time  # a poll on a slow link takes longer than the reply
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
         try:
             while self.scope.error() is None:
-                replies = await self._await_replies(link.connection, join_wait)
+                replies = await self._await_replies(link.connection)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
                     self._end_joins()
@@ -265,19 +281,22 @@ class Multiplexer(Request):
 
     def _end_joins(self) -> None:
         self._joining.clear()
-        self.stalled = False
+        self._stalled = False
 
     def _stall(self) -> None:
-        """Make the joining watches poll."""
+        """Give the joining watches a backup."""
         with self._mutex:
-            self.stalled = True
+            self._stalled = True
             while self._joining:
-                if (tag := self._joining.pop()) in self.requests:
-                    self._finish(tag, MustPollError())
-                    self._announce(tag)
-            self._stop_if_idle()
+                if request := self.requests.get(self._joining.pop()):
+                    self._request_backup(request)
 
-    async def _await_replies(self, connection: Connection, join_wait: float) -> list[Any]:
+    def _request_backup(self, request: PageRequest) -> None:
+        if request.cursor.position is not None:  # otherwise the two requests could choose different presents
+            request.backup = Lifetime(self.pool.runtime, request.scope)
+            request.done.set()
+
+    async def _await_replies(self, connection: Connection) -> list[Any]:
         """Return the next replies, and send the batches that become due meanwhile."""
         limit = SLICE + self._slack
         deadline = _clock.now() + limit
@@ -287,7 +306,7 @@ class Multiplexer(Request):
             while batch := self._next_batch():
                 connection.send(batch)
             if self._joining:
-                stalls_at = min(stalls_at, _clock.now() + join_wait)
+                stalls_at = min(stalls_at, _clock.now() + JOIN_TIME)
             if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
                 return replies
             if _clock.now() >= stalls_at:

@@ -42,7 +42,6 @@ class Link:
     reusable: bool  # false if its socket timeout is too short for requests other than renewals
     replied: float = -math.inf
     has_watch_set: bool = False  # the set is empty while the link is spare
-    open_time: float = 0.0  # how long KWATCH OPEN has taken
     owed: list[Any] | None = None  # receives the replies of the call that has made the link overdue
 
 

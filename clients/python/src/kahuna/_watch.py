@@ -4,7 +4,7 @@ import contextlib
 import copy
 import math
 import threading
-from collections.abc import Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import Any
 
 from . import _clock
@@ -13,7 +13,7 @@ from ._multiplexer import JOIN_TIME, Cursor, Multiplexer, MustPollError, PageReq
 from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
 from ._runtime import Event, ThreadRuntime, run_blocking
-from .errors import CancelledError, UnavailableError, UncertainError
+from .errors import CancelledError, KahunaError, UnavailableError, UncertainError
 
 _BLOCK = Wait("BLOCK", math.inf)
 # A watch with a longer prefix polls, because a server closes the connection of a request that is too large.
@@ -22,6 +22,8 @@ _SHARED_PREFIX_MAX = 64 << 10
 _START_SHARE_TIME = 0.1
 # How long a fork waits for the thread of an idle multiplexer, which may be connecting to a silent server.
 _FORK_WAIT_TIME = 0.1
+
+_Poll = Callable[[Request], Awaitable[tuple[bytes, list[Any]]]]  # returns the next position and a page
 
 
 class _Start:
@@ -125,7 +127,7 @@ class WatchingPool(Pool):
         start = self._start = _Start(self)
         return await start.send(scope)
 
-    async def await_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
+    async def await_page(self, cursor: Cursor, scope: Lifetime, fresh: bool, poll: _Poll) -> list[Any]:
         """Return the next page of a cursor. With fresh, a new multiplexer prefers a new connection."""
         scope.check()
         self.attach()
@@ -134,12 +136,12 @@ class WatchingPool(Pool):
             raise MustPollError
         try:
             self._awaiting.add(caller)
-            return await self._request_page(cursor, scope, fresh)
+            return await self._request_page(cursor, scope, fresh, poll)
         finally:
             self._awaiting.discard(caller)
 
-    async def _request_page(self, cursor: Cursor, scope: Lifetime, fresh: bool) -> list[Any]:
-        request = PageRequest(cursor, self.runtime.event())
+    async def _request_page(self, cursor: Cursor, scope: Lifetime, fresh: bool, poll: _Poll) -> list[Any]:
+        request = PageRequest(cursor, scope, self.runtime.event())
         multiplexer = None
         unwatch = scope.on_end(lambda _: request.done.set())
         try:
@@ -153,14 +155,28 @@ class WatchingPool(Pool):
                 self._multiplexer = multiplexer
             while scope.error() is None and not await request.done.wait(math.inf):
                 pass
+            if request.backup is not None:
+                await self._back_up(multiplexer, request, request.backup, poll)
         finally:
             if multiplexer is not None:
                 multiplexer.cancel(request)
+            request.end_backup()
             unwatch()
         scope.check()
         if isinstance(request.outcome, Exception):
             raise copy.copy(request.outcome) from request.outcome.__cause__  # each watch gets its own traceback
         return request.outcome
+
+    async def _back_up(self, multiplexer: Multiplexer, request: PageRequest, scope: Lifetime, poll: _Poll) -> None:
+        """Poll for the page of a request until either has an outcome. The earlier one counts."""
+        try:
+            position, page = await poll(Request(self, scope))
+        except KahunaError:
+            if scope.error() is None:
+                raise
+        else:
+            if scope.error() is None:  # a fork can leave the mutex locked
+                multiplexer.finish_by_backup(request, position, page)
 
     def _has_login_callback(self) -> bool:
         """Report whether a login calls the program, which may need the thread, context or locks of a watch."""
@@ -170,7 +186,7 @@ class WatchingPool(Pool):
         if self._has_login_callback():
             raise MustPollError
         last = self._multiplexer
-        if last is not None and (last.stalled or _clock.now() < last.poll_until):
+        if last is not None and _clock.now() < last.poll_until:
             raise MustPollError
         if last is not None and last.scope.error() is None:
             return last
@@ -214,7 +230,7 @@ class Watch:
         fresh = False
         while len(self._prefix) <= _SHARED_PREFIX_MAX:
             try:
-                page = await self._pool.await_page(self._cursor, self._scope, fresh)
+                page = await self._pool.await_page(self._cursor, self._scope, fresh, self._read_changes)
             except MustPollError:
                 break
             except (UnavailableError, UncertainError) as failure:
@@ -236,13 +252,17 @@ class Watch:
         """Wait for a page for one slice, on a connection of its own."""
         cursor = self._cursor
         self._poller = self._poller or Request(self._pool, self._scope)
-        self._poller.reached = cursor.reached
         if cursor.position is None:
+            self._poller.reached = cursor.reached
             cursor.position = encode(await self._poller.run(Effect.READ, *self._poll_command()))
-        page: list[Any]
-        position, page = await self._poller.run(
-            Effect.READ, *self._poll_command(), deadline=math.inf, wait=_BLOCK, new_options=self._filters
-        )
-        cursor.position = encode(position)
+        cursor.position, page = await self._read_changes(self._poller)
         cursor.reached = True
         return page
+
+    async def _read_changes(self, poller: Request) -> tuple[bytes, list[Any]]:
+        """Return the next position and a page, without advancing the cursor."""
+        poller.reached = poller.reached or self._cursor.reached
+        position, page = await poller.run(
+            Effect.READ, *self._poll_command(), deadline=math.inf, wait=_BLOCK, new_options=self._filters
+        )
+        return encode(position), page
