@@ -89,6 +89,7 @@ simulated("a new watch polls while the connection is silent", async (client, ser
     assert.equal((await watch.next()).value.timestamp, 7n);
     assert(Math.abs(now() - began - waitMs) < 10, `the page took ${now() - began} ms`);
   }
+  assert.deepEqual(server.received("KCHANGES").map(([, , , since]) => since), ["5", "7"]);
   assert.equal(server.received("KWATCH CANCEL")[0][2], "2");
   await sleep(6000);
   const next = watch.next();

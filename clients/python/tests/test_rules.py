@@ -1238,6 +1238,7 @@ class Watches(unittest.TestCase):
             began = time.monotonic()
             self.assertEqual((await anext(watch)).timestamp, 101)
             self.assertAlmostEqual(time.monotonic() - began, wait, places=2)
+        self.assertEqual([poll[3] for poll in server.received("KCHANGES")], ["100", "101"])
         self.assertEqual(server.received("KWATCH CANCEL")[0][2], "2")
         await asyncio.sleep(6)
         wait = asyncio.ensure_future(anext(watch))
