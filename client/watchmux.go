@@ -83,17 +83,21 @@ func (m *watchMux) nextPage(ctx context.Context, cursor *feedCursor) ([]Reply, e
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case <-r.done:
-	case <-r.stalled:
-		m.pollAsBackup(tag, r)
-	case <-ctx.Done():
-		m.cancel(ctx, tag)
+	for stalled := r.stalled; ; stalled = nil {
+		select {
+		case <-r.done:
+			return r.entries, r.err
+		case <-stalled:
+			m.pollAsBackup(tag, r)
+		case <-ctx.Done():
+			m.cancel(ctx, tag)
+			return r.entries, r.err
+		}
 	}
-	return r.entries, r.err
 }
 
-// pollAsBackup polls for the page of a request, and returns when the request has ended. The earlier outcome counts.
+// pollAsBackup polls for the page of a request. The earlier page counts. An error may concern only a new connection, so
+// the request then goes on.
 func (m *watchMux) pollAsBackup(tag string, r *pageRequest) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
@@ -109,13 +113,13 @@ func (m *watchMux) pollAsBackup(tag string, r *pageRequest) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.requests[tag] == nil {
+	if err != nil || m.requests[tag] == nil {
 		return
 	}
-	if err == nil && (hadPosition || r.cursor.position == 0) { // A watch keeps the first present that it has learned.
+	if hadPosition || r.cursor.position == 0 { // A watch keeps the first present that it has learned.
 		r.cursor.advance(polled.position)
 	}
-	m.finish(tag, entries, err)
+	m.finish(tag, entries, nil)
 	if m.conn != nil {
 		m.conn.send(tag)
 	}

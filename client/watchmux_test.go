@@ -224,6 +224,22 @@ func TestLateReplyEndsTheBackup(t *testing.T) {
 	})
 }
 
+func TestFailedBackupDoesNotEndTheWatch(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		_, read := f.first()
+		y := f.watch(f.t.Context(), "y", 10)
+		f.want("a KWATCH ADD 2 y SINCE 10")
+		f.want("a KWATCH READ slice")
+		time.Sleep(joinTime)
+		f.want("a KCHANGES y SINCE 10").reply("-WRONGPASS")
+		read.reply("*0\r\n:10")
+		read.event(2, 20, oneChange, noError)
+		if err := <-y; err != nil {
+			f.t.Error(err)
+		}
+	})
+}
+
 func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		x, _ := f.first()

@@ -109,7 +109,7 @@ export class WatchMux {
   }
 
   /**
-   * Polls for the page of a request, unless it has ended. The earlier outcome counts. It is never rejected.
+   * Polls for the page of a request, unless it has ended. The earlier page counts. It is never rejected.
    * @param {number} tag
    * @returns {Promise<void>}
    */
@@ -124,9 +124,8 @@ export class WatchMux {
       cursor.position = position;
       cursor.reached = true;
       request.resolve(changes);
-    } catch (error) {
-      if (backup.signal.aborted) return;
-      request.reject(error);
+    } catch {
+      return; // The error may concern only a new connection, so the request goes on.
     }
     if (this.requests.size > 0) this.#connection?.update(tag);
     else this.#stop();

@@ -128,6 +128,20 @@ simulated("a late reply ends the backup", async (client, server) => {
   assert.deepEqual([server.connections.size, open(server).length], [2, 1]);
 });
 
+simulated("a failed backup does not end the watch", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.delayMs = 800;
+  server.delaysMs["KCHANGES b"] = 1;
+  server.delaysMs.PING = 1;
+  server.on("KCHANGES", errorReply("WRONGPASS"));
+  const timestamp = first(client, "b");
+  await sleep(10);
+  server.emit("b", 6n, page(6n));
+  assert.equal(await timestamp, 6n);
+  assert.equal(server.received("KCHANGES").length, 1);
+});
+
 simulated("OPEN gets the time of a PING", async (client, server) => {
   server.delaysMs["KWATCH OPEN"] = 2010;
   first(client, "a");

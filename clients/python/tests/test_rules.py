@@ -1274,6 +1274,20 @@ class Watches(unittest.TestCase):
         self.assertEqual(watched(server), [("first:1", ["a"])])
 
     @simulated
+    async def test_a_failed_backup_does_not_end_the_watch(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.on("KCHANGES", "WRONGPASS")
+        (connection,) = server.connections
+        connection.silent = True
+        (wait,) = await start_watches(client, "b", since=100)
+        await asyncio.sleep(1)
+        connection.silent = False
+        connection.wake()
+        await asyncio.sleep(0.01)
+        server.notify("b", 101)
+        self.assertEqual(((await wait).timestamp, len(server.received("KCHANGES"))), (101, 1))
+
+    @simulated
     async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
         server.delays = {"KWATCH OPEN": 2.01}
         await start_watches(client, "a")

@@ -168,12 +168,11 @@ class WatchingPool(Pool):
         return request.outcome
 
     async def _back_up(self, multiplexer: Multiplexer, request: PageRequest, scope: Lifetime, poll: _Poll) -> None:
-        """Poll for the page of a request until either has an outcome. The earlier one counts."""
+        """Poll for the page of a request, and return when the request has ended. The earlier page counts."""
         try:
             position, page = await poll(Request(self, scope))
-        except KahunaError:
-            if scope.error() is None:
-                raise
+        except KahunaError:  # it may concern only a new connection, and the request may just have had its page
+            await scope.wait()
         else:
             if scope.error() is None:  # a fork can leave the mutex locked
                 multiplexer.finish_by_backup(request, position, page)
