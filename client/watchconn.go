@@ -16,9 +16,11 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
-	// joinTime is how long a joining watch waits for any reply on an existing connection before it also polls. The server
-	// may have frozen before the watch came, and a poll finds another one long before the READ is overdue.
-	joinTime = 500 * time.Millisecond
+	// A joining watch also polls if an existing connection gives no reply for a round trip plus joinTime, or for
+	// joinTimeMax. The server may have frozen before the watch came, and a poll finds another one long before the READ
+	// is overdue.
+	joinTime    = 500 * time.Millisecond
+	joinTimeMax = 2 * time.Second
 )
 
 var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
@@ -43,6 +45,7 @@ type watchConn struct {
 type watchBatch struct {
 	tags     []string
 	commands [][]string
+	sent     time.Time
 }
 
 func newWatchConn(m *watchMux, c *Client) *watchConn {
@@ -58,7 +61,7 @@ func (w *watchConn) send(tag string) {
 }
 
 // limitWait gives a new request a backup if the connection has stalled. For a joining watch, it has stalled unless a READ
-// is answered within joinTime. The caller holds mux.mu.
+// is answered in time. The caller holds mux.mu.
 func (w *watchConn) limitWait(r *pageRequest) {
 	if w.stalled {
 		close(r.stalled)
@@ -71,7 +74,7 @@ func (w *watchConn) limitWait(r *pageRequest) {
 		return
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(joinTime, func() {
+	timer = time.AfterFunc(min(w.mux.roundTrip+joinTime, joinTimeMax), func() {
 		w.mux.mu.Lock()
 		defer w.mux.mu.Unlock()
 		if w.joinTimer != timer {
@@ -188,6 +191,7 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 	if len(m.requests) > 0 {
 		b.commands = append(b.commands, []string{"KWATCH", "READ", millis(nextSlice())})
 	}
+	b.sent = time.Now()
 	w.inFlight++
 	return b, w.inFlight
 }
@@ -195,6 +199,9 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 // receive handles the replies to a batch. The positions from ADD count even if the READ gets no reply.
 func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
 	replies, err := w.read(ctx, b.commands[:len(b.tags)])
+	if len(replies) > 0 {
+		w.mux.setRoundTrip(time.Since(b.sent))
+	}
 	events := make([]watchEvent, len(replies))
 	for i := range replies {
 		events[i] = watchEvent{tag: b.tags[i], position: replies[i].Int, err: replies[i].Err()}

@@ -67,6 +67,7 @@ type watchMux struct {
 	conn      *watchConn // nil between connections
 	failure   error      // why there is no connection
 	pollUntil time.Time
+	roundTrip time.Duration // of the last ADD or CANCEL
 }
 
 func newWatchMux(p *Pool) *watchMux {
@@ -272,6 +273,12 @@ func (m *watchMux) setAddr(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.addr = addr
+}
+
+func (m *watchMux) setRoundTrip(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.roundTrip = d
 }
 
 // values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need. It

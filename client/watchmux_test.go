@@ -162,13 +162,19 @@ func TestWatchesLeaveASilentConnection(t *testing.T) {
 	})
 }
 
+// joinInSilence starts the watches x and y, and waits until y's backup is due. It returns y and the blocked READ.
+func (f *feedServers) joinInSilence() (<-chan error, feedCall) {
+	_, read := f.first()
+	y := f.watch(f.t.Context(), "y", 10)
+	f.want("a KWATCH ADD 2 y SINCE 10")
+	f.want("a KWATCH READ slice")
+	time.Sleep(joinTime)
+	return y, read
+}
+
 func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		_, read := f.first()
-		y := f.watch(f.t.Context(), "y", 10)
-		f.want("a KWATCH ADD 2 y SINCE 10")
-		f.want("a KWATCH READ slice")
-		time.Sleep(joinTime)
+		y, read := f.joinInSilence()
 		f.want("a KCHANGES y SINCE 10").reply("*2\r\n:20\r\n%s", oneChange)
 		f.want("a KWATCH CANCEL 2")
 		f.want("a KWATCH READ slice")
@@ -203,6 +209,31 @@ func (f *feedServers) untilPoll() time.Duration {
 	return time.Since(began).Truncate(10 * time.Millisecond)
 }
 
+func TestBackupAllowsForTheLastRoundTrip(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct{ first, last, want time.Duration }{
+		{0, 400 * ms, 900 * ms},
+		{800 * ms, 1200 * ms, 1700 * ms},
+		{5000 * ms, 1900 * ms, 2000 * ms},
+		{5000 * ms, 0, 500 * ms},
+	} {
+		withFeedServers(t, func(f *feedServers) {
+			f.watch(f.t.Context(), "x", 10)
+			f.want("a KWATCH OPEN").reply("+OK")
+			time.Sleep(c.first)
+			f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
+			f.want("a KWATCH READ slice")
+			f.watch(f.t.Context(), "y", 10)
+			time.Sleep(c.last)
+			f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10")
+			f.watch(f.t.Context(), "z", 10)
+			if took := f.untilPoll(); took != c.want {
+				f.t.Errorf("after round trips of %v and %v, a watch polled after %v, want %v", c.first, c.last, took, c.want)
+			}
+		})
+	}
+}
+
 // A link that has become slow delivers the page before the poll does.
 func TestLateReplyEndsTheBackup(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
@@ -224,13 +255,31 @@ func TestLateReplyEndsTheBackup(t *testing.T) {
 	})
 }
 
+// The writes between two presents must not be skipped.
+func TestWatchKeepsTheFirstPresentThatItLearns(t *testing.T) {
+	for added, want := range map[bool]int64{false: 20, true: 15} {
+		withFeedServers(t, func(f *feedServers) {
+			_, read := f.first()
+			cursor := &feedCursor{query: []string{"y"}, joins: true}
+			go f.pool.watches.nextPage(f.t.Context(), cursor)
+			f.want("a KWATCH ADD 2 y")
+			f.want("a KWATCH READ slice")
+			time.Sleep(joinTime)
+			poll := f.want("a KCHANGES y")
+			if added {
+				read.reply("*0\r\n:15")
+			}
+			poll.reply("*2\r\n:20\r\n%s", noChange)
+			if cursor.position != want {
+				f.t.Errorf("the watch is at %d, want %d", cursor.position, want)
+			}
+		})
+	}
+}
+
 func TestFailedBackupDoesNotEndTheWatch(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		_, read := f.first()
-		y := f.watch(f.t.Context(), "y", 10)
-		f.want("a KWATCH ADD 2 y SINCE 10")
-		f.want("a KWATCH READ slice")
-		time.Sleep(joinTime)
+		y, read := f.joinInSilence()
 		f.want("a KCHANGES y SINCE 10").reply("-WRONGPASS")
 		read.reply("*0\r\n:10")
 		read.event(2, 20, oneChange, noError)

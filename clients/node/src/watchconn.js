@@ -13,10 +13,11 @@ const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
 /**
- * How long a joining watch waits for any reply on an existing connection before it also polls. The server may have frozen before
- * the watch came, and a poll finds another one long before the READ is overdue.
+ * A joining watch also polls if an existing connection gives no reply for a round trip plus JOIN_MS, or for JOIN_MAX_MS. The server
+ * may have frozen before the watch came, and a poll finds another one long before the READ is overdue.
  */
 export const JOIN_MS = 500;
+const JOIN_MAX_MS = 2000;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
@@ -97,7 +98,7 @@ export class WatchConnection {
   }
 
   /**
-   * Gives the request of a joining watch a backup unless a reply arrives within JOIN_MS.
+   * Gives the request of a joining watch a backup unless a reply arrives in time.
    * @param {number} tag
    * @returns {void}
    */
@@ -107,7 +108,7 @@ export class WatchConnection {
       this.stalled = true;
       for (const joining of this.#joining.splice(0)) void this.#mux.pollAsBackup(joining);
     };
-    this.#stopJoinTimer = detached(() => onTimeout(JOIN_MS, stall));
+    this.#stopJoinTimer = detached(() => onTimeout(Math.min(this.#mux.roundTripMs + JOIN_MS, JOIN_MAX_MS), stall));
   }
 
   /** @returns {void} */
@@ -151,8 +152,9 @@ export class WatchConnection {
       return cursor ? ["KWATCH", "ADD", tag, ...cursor.query, ...cursor.filters] : ["KWATCH", "CANCEL", tag];
     });
     commands.push(["KWATCH", "READ", onGrid(SLICE_MS)]);
+    const sent = now();
     this.#connection.send(commands).forEach((pending, i) => {
-      pending.then((reply) => this.#receive(tags[i], reply)).catch((error) => this.#end?.(error));
+      pending.then((reply) => this.#receive(tags[i], reply, sent)).catch((error) => this.#end?.(error));
     });
     this.#batchesInFlight++;
     if (this.#batchesInFlight === 1) this.#limitSilence();
@@ -180,12 +182,16 @@ export class WatchConnection {
    * Handles a reply, and throws if the watches must leave the connection.
    * @param {number | undefined} tag is undefined for a READ
    * @param {any} reply
+   * @param {number} sent when its command was sent
    * @returns {void}
    */
-  #receive(tag, reply) {
+  #receive(tag, reply, sent) {
     if (!this.#end) return;
     this.#endJoins();
-    if (tag !== undefined) return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
+    if (tag !== undefined) {
+      this.#mux.roundTripMs = now() - sent;
+      return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
+    }
     if (isReply(reply)) throw reply;
     this.#server.answered(this.#connection);
     this.#server.trimSpares(); // a client that only watches makes no other call that would

@@ -31,6 +31,8 @@ export class WatchMux {
   requests = new Map();
   /** The time for the reply after a slice. */
   slackMs = WATCH_SLACK_MS;
+  /** The time for the reply to the last ADD or CANCEL. */
+  roundTripMs = 0;
   #pool;
   #nextTag = 1;
   /**

@@ -113,6 +113,20 @@ simulated("the watch of a slow consumer polls while the connection is silent", a
   assert(now() - began < 510, `the page took ${now() - began} ms`);
 });
 
+simulated("the backup allows for the last round trip", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.on("KCHANGES", errorReply("WRONGPASS")); // so that no backup is repeated
+  server.delaysMs.PING = 1;
+  for (const [delayMs, polls] of [[490, 0], [950, 0], [1500, 1], [2500, 1], [1950, 0], [2050, 1], [100, 0], [650, 1]]) {
+    server.calls = [];
+    server.delayMs = delayMs;
+    first(client, "b");
+    await sleep(delayMs + 10);
+    assert.equal(server.received("KCHANGES").length, polls, `at a round trip of ${delayMs} ms`);
+  }
+});
+
 simulated("a late reply ends the backup", async (client, server) => {
   first(client, "a");
   await sleep(10);

@@ -1098,6 +1098,18 @@ async def start_watches(client: Client, *prefixes: str, **options: Any) -> list[
     return waits
 
 
+async def join_in_silence(client: Client, server: Server, silence: float) -> asyncio.Future[kahuna.Commit]:
+    """Start a watch of b, and hold up the replies on the first connection for a time."""
+    connection = server.connections[0]
+    connection.silent = True
+    (wait,) = await start_watches(client, "b", since=100)
+    await asyncio.sleep(silence - 0.1)
+    connection.silent = False
+    connection.wake()
+    await asyncio.sleep(0.01)
+    return wait
+
+
 def watched(server: Server) -> list[tuple[str, list[str]]]:
     """Return the address and the watched prefixes of each open connection."""
     return [(c.address, sorted(c.watches.values())) for c in server.connections if c.open]
@@ -1258,17 +1270,20 @@ class Watches(unittest.TestCase):
         self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
 
     @simulated
+    async def test_the_backup_allows_for_the_last_round_trip(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.on("KCHANGES", "WRONGPASS")  # so that no backup is repeated
+        for silence, polls in ((0.49, 0), (0.95, 0), (1.5, 1), (2.5, 1), (1.95, 0), (2.05, 1), (0.1, 0), (0.65, 1)):
+            server.calls.clear()
+            await join_in_silence(client, server, silence)
+            self.assertEqual(len(server.received("KCHANGES")), polls, f"after a silence of {silence} s")
+
+    @simulated
     async def test_a_late_reply_ends_the_backup(self, client: Client, server: Server) -> None:
         await start_watches(client, "a")
         server.on("KCHANGES", SILENCE)
-        (connection,) = server.connections
-        connection.silent = True
-        (wait,) = await start_watches(client, "b", since=100)
-        await asyncio.sleep(0.7)
+        wait = await join_in_silence(client, server, 0.8)
         self.assertEqual(len(server.received("KCHANGES")), 1)
-        connection.silent = False
-        connection.wake()
-        await asyncio.sleep(0.01)
         server.notify("b", 101)
         self.assertEqual((await asyncio.wait_for(wait, 0.01)).timestamp, 101)
         self.assertEqual(watched(server), [("first:1", ["a"])])
@@ -1277,13 +1292,7 @@ class Watches(unittest.TestCase):
     async def test_a_failed_backup_does_not_end_the_watch(self, client: Client, server: Server) -> None:
         await start_watches(client, "a")
         server.on("KCHANGES", "WRONGPASS")
-        (connection,) = server.connections
-        connection.silent = True
-        (wait,) = await start_watches(client, "b", since=100)
-        await asyncio.sleep(1)
-        connection.silent = False
-        connection.wake()
-        await asyncio.sleep(0.01)
+        wait = await join_in_silence(client, server, 1.1)
         server.notify("b", 101)
         self.assertEqual(((await wait).timestamp, len(server.received("KCHANGES"))), (101, 1))
 

@@ -33,9 +33,11 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-# How long a joining watch waits for any reply on an existing connection before it also polls. The server may have
-# frozen before the watch came, and a poll finds another one long before the READ is overdue.
+# A joining watch also polls if an existing connection gives no reply for a round trip plus JOIN_TIME, or for
+# _JOIN_TIME_MAX. The server may have frozen before the watch came, and a poll finds another one long before the READ
+# is overdue.
 JOIN_TIME = 0.5
+_JOIN_TIME_MAX = 2.0
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
@@ -93,7 +95,8 @@ class Multiplexer(Request):
         super().__init__(pool, Lifetime(pool.runtime, pool.lifetime))
         self._slack = WATCH_SLACK
         self._in_flight: collections.deque[bytes | None] = collections.deque()  # the tags; None is a READ
-        self._batches = 0  # in flight
+        self._batches: collections.deque[float] = collections.deque()  # when each batch in flight was sent
+        self.round_trip = 0.0  # of the last ADD or CANCEL
         self._ended = pool.runtime.event()  # set as the last step of the thread or task
         self._ended_at = -math.inf
         self._mutex = mutex  # guards the fields below and the cursors of the requests
@@ -259,7 +262,7 @@ class Multiplexer(Request):
 
     async def _carry(self, link: Link) -> None:
         self._in_flight.clear()
-        self._batches = 0
+        self._batches.clear()
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
@@ -306,7 +309,7 @@ class Multiplexer(Request):
             while batch := self._next_batch():
                 connection.send(batch)
             if self._joining:
-                stalls_at = min(stalls_at, _clock.now() + JOIN_TIME)
+                stalls_at = min(stalls_at, _clock.now() + min(self.round_trip + JOIN_TIME, _JOIN_TIME_MAX))
             if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
                 return replies
             if _clock.now() >= stalls_at:
@@ -324,12 +327,12 @@ class Multiplexer(Request):
     def _next_batch(self) -> Commands:
         """Return the commands that are due, if any, and count them as in flight."""
         with self._mutex:
-            due = bool(self._unsent) or self._batches == 0
-            if not due or self._batches == _BATCHES_MAX:
+            due = bool(self._unsent) or not self._batches
+            if not due or len(self._batches) == _BATCHES_MAX:
                 return []
             tags = [self._unsent.popleft() for _ in range(min(len(self._unsent), _BATCH_MAX))]
             self._in_flight += [*tags, None]
-            self._batches += 1
+            self._batches.append(_clock.now())
             return [*map(self._command, tags), [b"KWATCH", b"READ", encode(millis(on_grid(SLICE)))]]
 
     def _command(self, tag: bytes) -> list[bytes]:
@@ -366,10 +369,11 @@ class Multiplexer(Request):
         """Convert the reply to the oldest command in flight to tags with their position, page and error."""
         tag = self._in_flight.popleft()
         if tag is not None:
+            self.round_trip = _clock.now() - self._batches[0]
             return [(tag, 0, [], reply) if isinstance(reply, ReplyError) else (tag, reply, [], None)]
         if isinstance(reply, ReplyError):
             raise reply
-        self._batches -= 1
+        self._batches.popleft()
         self._slack = WATCH_SLACK
         return [(tag, position, page, _event_error(text)) for tag, position, page, text in reply]
 

@@ -191,6 +191,8 @@ class WatchingPool(Pool):
             return last
         multiplexer = Multiplexer(self, self._watch_mutex)
         multiplexer.fresh = fresh
+        if last is not None:
+            multiplexer.round_trip = last.round_trip
         return multiplexer
 
 
