@@ -16,11 +16,6 @@ const (
 	// settleTime is how long the watches keep a connection on which only some of them fail. Those may depend on a
 	// partition that no node can serve.
 	settleTime = time.Second
-	// A joining watch also polls if an existing connection gives no reply for a round trip plus joinTime, or for
-	// joinTimeMax. The server may have frozen before the watch came, and a poll finds another one long before the READ
-	// is overdue.
-	joinTime    = 500 * time.Millisecond
-	joinTimeMax = 2 * time.Second
 )
 
 var errMalformedEvent = errors.New("malformed reply to KWATCH READ")
@@ -34,18 +29,14 @@ type watchConn struct {
 	wake   chan struct{}
 
 	// mux.mu guards the fields below.
-	unsent    []string       // tags to add if they have a request, and otherwise to cancel
-	inFlight  int            // batches
-	joining   []*pageRequest // of the joining watches since the last reply to a READ
-	joinTimer *time.Timer    // limits their wait; nil if there are none
-	stalled   bool           // that timer has fired, so new requests have a backup until the next reply
+	unsent   []string // tags to add if they have a request, and otherwise to cancel
+	inFlight int      // batches
 }
 
 // watchBatch is a command for each tag, and then a READ unless no request is left.
 type watchBatch struct {
 	tags     []string
 	commands [][]string
-	sent     time.Time
 }
 
 func newWatchConn(m *watchMux, c *Client) *watchConn {
@@ -58,42 +49,6 @@ func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
 func (w *watchConn) send(tag string) {
 	w.unsent = append(w.unsent, tag)
 	w.signal()
-}
-
-// limitWait gives a new request a backup if the connection has stalled. For a joining watch, it has stalled unless a READ
-// is answered in time. The caller holds mux.mu.
-func (w *watchConn) limitWait(r *pageRequest) {
-	if w.stalled {
-		close(r.stalled)
-	}
-	if w.stalled || !r.cursor.joins {
-		return
-	}
-	w.joining = append(w.joining, r)
-	if w.joinTimer != nil {
-		return
-	}
-	var timer *time.Timer
-	timer = time.AfterFunc(min(w.mux.roundTrip+joinTime, joinTimeMax), func() {
-		w.mux.mu.Lock()
-		defer w.mux.mu.Unlock()
-		if w.joinTimer != timer {
-			return
-		}
-		w.stalled = true
-		for _, r := range w.joining {
-			close(r.stalled)
-		}
-	})
-	w.joinTimer = timer
-}
-
-// endJoins runs after a reply, and when the connection ends. The caller holds mux.mu.
-func (w *watchConn) endJoins() {
-	if w.joinTimer != nil {
-		w.joinTimer.Stop()
-	}
-	w.joining, w.joinTimer, w.stalled = nil, nil, false
 }
 
 func (w *watchConn) signal() {
@@ -132,7 +87,7 @@ func (w *watchConn) serve(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	m.conn = nil
-	w.endJoins()
+	m.joins.reset()
 	m.mu.Unlock()
 
 	if err == nil && context.Cause(ctx) == errNoRequests {
@@ -191,7 +146,6 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 	if len(m.requests) > 0 {
 		b.commands = append(b.commands, []string{"KWATCH", "READ", millis(nextSlice())})
 	}
-	b.sent = time.Now()
 	w.inFlight++
 	return b, w.inFlight
 }
@@ -199,9 +153,6 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 // receive handles the replies to a batch. The positions from ADD count even if the READ gets no reply.
 func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
 	replies, err := w.read(ctx, b.commands[:len(b.tags)])
-	if len(replies) > 0 {
-		w.mux.setRoundTrip(time.Since(b.sent))
-	}
 	events := make([]watchEvent, len(replies))
 	for i := range replies {
 		events[i] = watchEvent{tag: b.tags[i], position: replies[i].Int, err: replies[i].Err()}
@@ -217,7 +168,6 @@ func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
 	w.mux.mu.Lock()
 	defer w.mux.mu.Unlock()
 	w.inFlight--
-	w.endJoins()
 	w.signal()
 	return nil
 }
@@ -269,6 +219,7 @@ func (w *watchConn) apply(events []watchEvent) (transient error) {
 	m := w.mux
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.joins.noteReply(events)
 	for _, e := range events {
 		r := m.requests[e.tag]
 		switch {

@@ -67,11 +67,13 @@ type watchMux struct {
 	conn      *watchConn // nil between connections
 	failure   error      // why there is no connection
 	pollUntil time.Time
-	roundTrip time.Duration // of the last ADD or CANCEL
+	joins     joinMonitor
 }
 
 func newWatchMux(p *Pool) *watchMux {
-	return &watchMux{pool: p, requests: map[string]*pageRequest{}}
+	m := &watchMux{pool: p, requests: map[string]*pageRequest{}}
+	m.joins = joinMonitor{mux: m, waiting: map[string]*pageRequest{}}
+	return m
 }
 
 // nextPage returns the next changes of a cursor, which it advances even if it fails.
@@ -137,7 +139,7 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 	m.requests[tag] = r
 	if m.conn != nil {
 		m.conn.send(tag)
-		m.conn.limitWait(r)
+		m.joins.add(tag, r)
 	}
 	r.cursor.joins = false
 	if !m.running {
@@ -273,12 +275,6 @@ func (m *watchMux) setAddr(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.addr = addr
-}
-
-func (m *watchMux) setRoundTrip(d time.Duration) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.roundTrip = d
 }
 
 // values returns a context with the values of some watch, which Options.Dial and Options.GetPassword may need. It

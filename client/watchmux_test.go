@@ -17,11 +17,12 @@ import (
 
 // feedServers are the servers a and b, whose KWATCH and KCHANGES commands the test answers.
 type feedServers struct {
-	t     *testing.T
-	pool  *Pool
-	calls chan feedCall
-	dials atomic.Int64
-	down  atomic.Bool
+	t        *testing.T
+	pool     *Pool
+	calls    chan feedCall
+	dials    atomic.Int64
+	down     atomic.Bool
+	pingTime atomic.Int64 // the delay of the reply to PING
 }
 
 // feedCall is a command, preceded by the name of its server.
@@ -46,6 +47,7 @@ func withFeedServers(t *testing.T, test func(f *feedServers)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &feedServers{t: t, calls: make(chan feedCall, 1000)}
 		f.pool = NewPool(Options{Addrs: []string{"a", "b"}, Dial: f.dial})
+		defer func() { time.Sleep(time.Duration(f.pingTime.Load())) }() // for the servers to end
 		defer f.pool.Close()
 		test(f)
 	})
@@ -66,6 +68,9 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			}
 			if len(args) == 3 && args[1] == "READ" && args[2] == millis(nextSlice()) {
 				args[2] = "slice"
+			}
+			if args[0] == "PING" {
+				time.Sleep(time.Duration(f.pingTime.Load()))
 			}
 			if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
@@ -209,29 +214,35 @@ func (f *feedServers) untilPoll() time.Duration {
 	return time.Since(began).Truncate(10 * time.Millisecond)
 }
 
-func TestBackupAllowsForTheLastRoundTrip(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct{ first, last, want time.Duration }{
-		{0, 400 * ms, 900 * ms},
-		{800 * ms, 1200 * ms, 1700 * ms},
-		{5000 * ms, 1900 * ms, 2000 * ms},
-		{5000 * ms, 0, 500 * ms},
-	} {
+func TestSlowLinkCausesNoBackup(t *testing.T) {
+	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1900 * time.Millisecond} {
 		withFeedServers(t, func(f *feedServers) {
-			f.watch(f.t.Context(), "x", 10)
-			f.want("a KWATCH OPEN").reply("+OK")
-			time.Sleep(c.first)
-			f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
-			f.want("a KWATCH READ slice")
-			f.watch(f.t.Context(), "y", 10)
-			time.Sleep(c.last)
-			f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10")
-			f.watch(f.t.Context(), "z", 10)
-			if took := f.untilPoll(); took != c.want {
-				f.t.Errorf("after round trips of %v and %v, a watch polled after %v, want %v", c.first, c.last, took, c.want)
+			f.first()
+			f.pingTime.Store(int64(roundTrip))
+			for tag := 2; tag <= 4; tag++ { // The PING for one watch ends while the next one waits.
+				f.watch(f.t.Context(), "y", 10)
+				time.Sleep(roundTrip)
+				f.interrupt(fmt.Sprintf("a KWATCH ADD %d y SINCE 10", tag), ":10")
+			}
+			f.want("")
+			if dials := f.dials.Load(); dials != 2 {
+				f.t.Errorf("the pool has opened %d connections at a round trip of %v, want 2", dials, roundTrip)
 			}
 		})
 	}
+}
+
+// The server may have sent that reply before it froze.
+func TestEarlierReplyOnlyPostponesTheBackup(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		_, read := f.first()
+		f.watch(f.t.Context(), "y", 10)
+		time.Sleep(joinTime / 2)
+		read.reply("*0")
+		if took := f.untilPoll(); took != joinTime {
+			f.t.Errorf("the watch polled %v after the reply", took)
+		}
+	})
 }
 
 // A link that has become slow delivers the page before the poll does.

@@ -4,7 +4,7 @@ import { detached } from "./caller.js";
 import { now } from "./clock.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { checkArg, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request } from "./request.js";
-import { JOIN_MS } from "./watchconn.js";
+import { JOIN_MS } from "./watchjoin.js";
 
 /** @typedef {import("./pool.js").Pool} Pool */
 

@@ -12,20 +12,12 @@ const BATCH_MAX = 512;
 const BATCHES_MAX = 8;
 /** How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no node can serve. */
 const SETTLE_MS = 1000;
-/**
- * A joining watch also polls if an existing connection gives no reply for a round trip plus JOIN_MS, or for JOIN_MAX_MS. The server
- * may have frozen before the watch came, and a poll finds another one long before the READ is overdue.
- */
-export const JOIN_MS = 500;
-const JOIN_MAX_MS = 2000;
 
 /**
  * Sends the requests of a WatchMux in batches of KWATCH ADD and CANCEL that end with a READ of one slice. The server answers
  * that READ early when the next batch arrives.
  */
 export class WatchConnection {
-  /** Whether the time of a joining watch has ended, so that new requests have a backup until the next reply. */
-  stalled = false;
   #mux;
   #connection;
   #server;
@@ -38,12 +30,6 @@ export class WatchConnection {
   #batchesInFlight = 0;
   #flushScheduled = false;
   #stopTimer = () => {};
-  /**
-   * The tags of the joining watches since the last reply.
-   * @type {number[]}
-   */
-  #joining = [];
-  #stopJoinTimer = () => {};
   /**
    * Ends serve. It is undefined unless serve is running.
    * @type {((error?: Error) => void) | undefined}
@@ -67,6 +53,11 @@ export class WatchConnection {
     return now() - this.#began >= SETTLE_MS;
   }
 
+  /** @returns {boolean} */
+  get serving() {
+    return this.#end !== undefined;
+  }
+
   /**
    * Serves the requests until there are none and all replies have arrived. After an error, the caller must close the connection.
    * @param {AbortSignal} signal
@@ -78,7 +69,7 @@ export class WatchConnection {
       this.#end = (error) => {
         this.#end = undefined;
         this.#stopTimer();
-        this.#endJoins();
+        this.#mux.joins.reset();
         unwatch();
         if (error) reject(error);
         else resolve();
@@ -95,27 +86,6 @@ export class WatchConnection {
   update(tag) {
     this.#unsent.add(tag);
     this.#scheduleFlush();
-  }
-
-  /**
-   * Gives the request of a joining watch a backup unless a reply arrives in time.
-   * @param {number} tag
-   * @returns {void}
-   */
-  awaitJoin(tag) {
-    if (!this.#end || this.#joining.push(tag) > 1) return;
-    const stall = () => {
-      this.stalled = true;
-      for (const joining of this.#joining.splice(0)) void this.#mux.pollAsBackup(joining);
-    };
-    this.#stopJoinTimer = detached(() => onTimeout(Math.min(this.#mux.roundTripMs + JOIN_MS, JOIN_MAX_MS), stall));
-  }
-
-  /** @returns {void} */
-  #endJoins() {
-    this.#stopJoinTimer();
-    this.#joining.length = 0;
-    this.stalled = false;
   }
 
   /**
@@ -152,9 +122,8 @@ export class WatchConnection {
       return cursor ? ["KWATCH", "ADD", tag, ...cursor.query, ...cursor.filters] : ["KWATCH", "CANCEL", tag];
     });
     commands.push(["KWATCH", "READ", onGrid(SLICE_MS)]);
-    const sent = now();
     this.#connection.send(commands).forEach((pending, i) => {
-      pending.then((reply) => this.#receive(tags[i], reply, sent)).catch((error) => this.#end?.(error));
+      pending.then((reply) => this.#receive(tags[i], reply)).catch((error) => this.#end?.(error));
     });
     this.#batchesInFlight++;
     if (this.#batchesInFlight === 1) this.#limitSilence();
@@ -182,16 +151,12 @@ export class WatchConnection {
    * Handles a reply, and throws if the watches must leave the connection.
    * @param {number | undefined} tag is undefined for a READ
    * @param {any} reply
-   * @param {number} sent when its command was sent
    * @returns {void}
    */
-  #receive(tag, reply, sent) {
+  #receive(tag, reply) {
     if (!this.#end) return;
-    this.#endJoins();
-    if (tag !== undefined) {
-      this.#mux.roundTripMs = now() - sent;
-      return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
-    }
+    this.#mux.joins.noteReply(tag);
+    if (tag !== undefined) return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
     if (isReply(reply)) throw reply;
     this.#server.answered(this.#connection);
     this.#server.trimSpares(); // a client that only watches makes no other call that would

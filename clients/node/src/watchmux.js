@@ -6,6 +6,7 @@ import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
 import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
 import { WatchConnection } from "./watchconn.js";
+import { JoinMonitor } from "./watchjoin.js";
 
 /** How long the watches poll after a server has refused KWATCH. */
 const POLL_MS = 60_000;
@@ -31,8 +32,6 @@ export class WatchMux {
   requests = new Map();
   /** The time for the reply after a slice. */
   slackMs = WATCH_SLACK_MS;
-  /** The time for the reply to the last ADD or CANCEL. */
-  roundTripMs = 0;
   #pool;
   #nextTag = 1;
   /**
@@ -53,6 +52,7 @@ export class WatchMux {
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
     this.#pool = pool;
+    this.joins = new JoinMonitor(pool, (tag) => this.#pollAsBackup(tag));
   }
 
   /**
@@ -80,8 +80,7 @@ export class WatchMux {
         resolve(changes);
       };
       this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
-      if (this.#connection?.stalled) void detached(() => this.pollAsBackup(tag));
-      else if (cursor.joins) this.#connection?.awaitJoin(tag);
+      if (this.#connection?.serving) this.joins.add(tag, cursor.joins);
       cursor.joins = false;
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
@@ -105,6 +104,7 @@ export class WatchMux {
     }
     const idle = this.#connection && !this.#delivered ? this.#cancelled - 1 : this.#cancelled;
     this.#stop();
+    this.joins.interrupt();
     for (const server of this.#pool.servers) server.closeIdle(idle);
     this.#cancelled = 0;
     this.#delivered = false;
@@ -115,7 +115,7 @@ export class WatchMux {
    * @param {number} tag
    * @returns {Promise<void>}
    */
-  async pollAsBackup(tag) {
+  async #pollAsBackup(tag) {
     const request = this.requests.get(tag);
     if (!request) return;
     request.backup = new AbortController();

@@ -113,24 +113,48 @@ simulated("the watch of a slow consumer polls while the connection is silent", a
   assert(now() - began < 510, `the page took ${now() - began} ms`);
 });
 
-simulated("the backup allows for the last round trip", async (client, server) => {
+simulated("a slow link causes no backup", async (client, server) => {
   first(client, "a");
   await sleep(10);
-  server.on("KCHANGES", errorReply("WRONGPASS")); // so that no backup is repeated
-  server.delaysMs.PING = 1;
-  for (const [delayMs, polls] of [[490, 0], [950, 0], [1500, 1], [2500, 1], [1950, 0], [2050, 1], [100, 0], [650, 1]]) {
-    server.calls = [];
+  for (const delayMs of [600, 600, 1900, 1900, 1900]) { // The PING for one watch ends while the next one waits.
     server.delayMs = delayMs;
     first(client, "b");
     await sleep(delayMs + 10);
-    assert.equal(server.received("KCHANGES").length, polls, `at a round trip of ${delayMs} ms`);
   }
+  assert.deepEqual(server.received("KCHANGES"), []);
+  assert.deepEqual([server.connections.size, open(server).length], [2, 2]);
+});
+
+simulated("an earlier reply only postpones the backup", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  server.delayMs = 250;
+  server.delaysMs = { PING: 1, "KCHANGES b": 1 };
+  server.on("KWATCH ADD", SILENCE);
+  server.on("KCHANGES", [7n, page(7n)]);
+  const began = now();
+  assert.equal(await first(client, "b"), 7n);
+  assert(Math.abs(now() - began - 750) < 10, `the page took ${now() - began} ms`);
+});
+
+simulated("the last cancellation ends the PING", async (client, server) => {
+  const controller = new AbortController();
+  first(client, "a", { since: 5n, signal: controller.signal });
+  await sleep(10);
+  server.dropConnections();
+  server.on("PING", SILENCE);
+  first(client, "b", { since: 5n, signal: controller.signal });
+  await sleep(600);
+  controller.abort();
+  await sleep(10);
+  assert.deepEqual([server.connections.size, open(server).length], [2, 0]);
 });
 
 simulated("a late reply ends the backup", async (client, server) => {
   first(client, "a");
   await sleep(10);
   server.delayMs = 800;
+  server.delaysMs.PING = 1;
   server.on("KCHANGES", SILENCE);
   const began = now();
   const timestamp = first(client, "b");

@@ -1270,13 +1270,34 @@ class Watches(unittest.TestCase):
         self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
 
     @simulated
-    async def test_the_backup_allows_for_the_last_round_trip(self, client: Client, server: Server) -> None:
+    async def test_a_slow_link_causes_no_backup(self, client: Client, server: Server) -> None:
         await start_watches(client, "a")
-        server.on("KCHANGES", "WRONGPASS")  # so that no backup is repeated
-        for silence, polls in ((0.49, 0), (0.95, 0), (1.5, 1), (2.5, 1), (1.95, 0), (2.05, 1), (0.1, 0), (0.65, 1)):
-            server.calls.clear()
-            await join_in_silence(client, server, silence)
-            self.assertEqual(len(server.received("KCHANGES")), polls, f"after a silence of {silence} s")
+        for round_trip in (0.6, 0.6, 1.9, 1.9, 1.9):  # the PING for one watch ends while the next one waits
+            server.delay = round_trip
+            await join_in_silence(client, server, round_trip)
+        self.assertEqual(server.received("KCHANGES"), [])
+        self.assertEqual([connection.open for connection in server.connections], [True, True])
+
+    @simulated
+    async def test_an_earlier_reply_only_postpones_the_backup(self, client: Client, server: Server) -> None:
+        began = time.monotonic()
+        await start_watches(client, "a")
+        server.delays = {"KWATCH READ": 0.25, "KWATCH ADD": 60}
+        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
+        await anext(client.watch("b", since=100))
+        self.assertAlmostEqual(time.monotonic() - began, 0.75, delta=0.01)
+
+    @simulated
+    async def test_the_last_cancellation_ends_the_ping(self, client: Client, server: Server) -> None:
+        waits = await start_watches(client, "a")
+        server.drop_connections()
+        server.on("PING", SILENCE)
+        waits += await start_watches(client, "b", since=100)
+        await asyncio.sleep(0.5)
+        for wait in waits:
+            wait.cancel()
+        await asyncio.sleep(0.01)
+        self.assertEqual([connection.open for connection in server.connections], [False, False])
 
     @simulated
     async def test_a_late_reply_ends_the_backup(self, client: Client, server: Server) -> None:
@@ -1323,7 +1344,7 @@ class Watches(unittest.TestCase):
 
     @simulated
     async def test_a_silent_connection_is_left_with_the_positions(self, client: Client, server: Server) -> None:
-        self.enterContext(mock.patch("kahuna._multiplexer.JOIN_TIME", 60))  # so that new watches cause batches
+        self.enterContext(mock.patch("kahuna._joins.JOIN_TIME", 60))  # so that new watches cause batches
         await start_watches(client, "a")
         server.notify("a", 150, changed=False)
         await start_watches(client, "b")

@@ -10,6 +10,7 @@ from typing import Any
 from . import _clock
 from ._connection import Commands, Connection, OverdueError, ReplyError
 from ._grid import on_grid
+from ._joins import JoinMonitor
 from ._lifetime import Lifetime
 from ._patience import Patience
 from ._pool import CALL_TIMEOUT, Link, Pool
@@ -33,11 +34,6 @@ _BATCHES_MAX = 8  # in flight
 # How long the watches keep a connection on which only some of them fail. Those may depend on a partition that no
 # node can serve.
 _SETTLE_TIME = 1.0
-# A joining watch also polls if an existing connection gives no reply for a round trip plus JOIN_TIME, or for
-# _JOIN_TIME_MAX. The server may have frozen before the watch came, and a poll finds another one long before the READ
-# is overdue.
-JOIN_TIME = 0.5
-_JOIN_TIME_MAX = 2.0
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
@@ -95,8 +91,7 @@ class Multiplexer(Request):
         super().__init__(pool, Lifetime(pool.runtime, pool.lifetime))
         self._slack = WATCH_SLACK
         self._in_flight: collections.deque[bytes | None] = collections.deque()  # the tags; None is a READ
-        self._batches: collections.deque[float] = collections.deque()  # when each batch in flight was sent
-        self.round_trip = 0.0  # of the last ADD or CANCEL
+        self._batches = 0  # in flight
         self._ended = pool.runtime.event()  # set as the last step of the thread or task
         self._ended_at = -math.inf
         self._mutex = mutex  # guards the fields below and the cursors of the requests
@@ -106,17 +101,14 @@ class Multiplexer(Request):
         # The tags to add if they have a request, and otherwise to cancel.
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
-        self._joining: list[bytes] = []  # the tags of the joining watches since the last reply
-        self._stalled = False  # whether their time has ended, so that new requests have a backup until the next reply
+        self._joins = JoinMonitor(pool, mutex, self._request_backup)
 
     def add(self, request: PageRequest) -> None:
         """Begin a request. The caller holds the mutex."""
         request.tag = encode(next(self._tags))
         self.requests[request.tag] = request
-        if self._stalled:
-            self._request_backup(request)
-        elif self._connection is not None and request.cursor.joins:
-            self._joining.append(request.tag)
+        if self._connection is not None:
+            self._joins.add(request.tag, request.cursor.joins)
         request.cursor.joins = False
         self._announce(request.tag)
 
@@ -126,7 +118,9 @@ class Multiplexer(Request):
             return
         with self._mutex:
             self.requests.pop(request.tag, None)
-            if not self._stop_if_idle():
+            if self._stop_if_idle():
+                self._joins.interrupt()
+            else:
                 self._announce(request.tag)
 
     def finish_by_backup(self, request: PageRequest, position: bytes, page: list[Any]) -> None:
@@ -262,7 +256,7 @@ class Multiplexer(Request):
 
     async def _carry(self, link: Link) -> None:
         self._in_flight.clear()
-        self._batches.clear()
+        self._batches = 0
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
@@ -271,7 +265,6 @@ class Multiplexer(Request):
                 replies = await self._await_replies(link.connection)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
-                    self._end_joins()
                     self._apply(replies)
                     if not (self.requests or self._in_flight or self._unsent):
                         return
@@ -279,23 +272,12 @@ class Multiplexer(Request):
         finally:
             with self._mutex:
                 self._connection = None
-                self._end_joins()
+                self._joins.reset()
             link.connection.close_wakeup()
 
-    def _end_joins(self) -> None:
-        self._joining.clear()
-        self._stalled = False
-
-    def _stall(self) -> None:
-        """Give the joining watches a backup."""
-        with self._mutex:
-            self._stalled = True
-            while self._joining:
-                if request := self.requests.get(self._joining.pop()):
-                    self._request_backup(request)
-
-    def _request_backup(self, request: PageRequest) -> None:
-        if request.cursor.position is not None:  # otherwise the two requests could choose different presents
+    def _request_backup(self, tag: bytes) -> None:
+        request = self.requests.get(tag)
+        if request is not None and request.cursor.position is not None:  # two requests could choose different presents
             request.backup = Lifetime(self.pool.runtime, request.scope)
             request.done.set()
 
@@ -304,17 +286,13 @@ class Multiplexer(Request):
         limit = SLICE + self._slack
         deadline = _clock.now() + limit
         extended = False
-        stalls_at = math.inf
         while True:
             while batch := self._next_batch():
                 connection.send(batch)
-            if self._joining:
-                stalls_at = min(stalls_at, _clock.now() + min(self.round_trip + JOIN_TIME, _JOIN_TIME_MAX))
-            if replies := await connection.receive(max(0, min(deadline, stalls_at) - _clock.now())):
+            if replies := await connection.receive(max(0, min(deadline, self._joins.due) - _clock.now())):
                 return replies
-            if _clock.now() >= stalls_at:
-                self._stall()
-                stalls_at = math.inf
+            with self._mutex:
+                self._joins.check()
             deadline = max(deadline, connection.received + limit)  # a large reply may be arriving
             late = _clock.now() - deadline
             if late >= 0 and extended:
@@ -327,12 +305,12 @@ class Multiplexer(Request):
     def _next_batch(self) -> Commands:
         """Return the commands that are due, if any, and count them as in flight."""
         with self._mutex:
-            due = bool(self._unsent) or not self._batches
-            if not due or len(self._batches) == _BATCHES_MAX:
+            due = bool(self._unsent) or self._batches == 0
+            if not due or self._batches == _BATCHES_MAX:
                 return []
             tags = [self._unsent.popleft() for _ in range(min(len(self._unsent), _BATCH_MAX))]
             self._in_flight += [*tags, None]
-            self._batches.append(_clock.now())
+            self._batches += 1
             return [*map(self._command, tags), [b"KWATCH", b"READ", encode(millis(on_grid(SLICE)))]]
 
     def _command(self, tag: bytes) -> list[bytes]:
@@ -368,12 +346,12 @@ class Multiplexer(Request):
     def _events(self, reply: Any) -> list[tuple[bytes, int, list[Any], ReplyError | None]]:
         """Convert the reply to the oldest command in flight to tags with their position, page and error."""
         tag = self._in_flight.popleft()
+        self._joins.note_reply(tag)
         if tag is not None:
-            self.round_trip = _clock.now() - self._batches[0]
             return [(tag, 0, [], reply) if isinstance(reply, ReplyError) else (tag, reply, [], None)]
         if isinstance(reply, ReplyError):
             raise reply
-        self._batches.popleft()
+        self._batches -= 1
         self._slack = WATCH_SLACK
         return [(tag, position, page, _event_error(text)) for tag, position, page, text in reply]
 

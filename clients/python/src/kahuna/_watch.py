@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable, Hashable
 from typing import Any
 
 from . import _clock
+from ._joins import JOIN_TIME
 from ._lifetime import Lifetime
-from ._multiplexer import JOIN_TIME, Cursor, Multiplexer, MustPollError, PageRequest
+from ._multiplexer import Cursor, Multiplexer, MustPollError, PageRequest
 from ._pool import CALL_TIMEOUT, Pool
 from ._request import Effect, Request, Wait, backoff, encode, unavailable, wants_new_connection
 from ._runtime import Event, ThreadRuntime, run_blocking
@@ -191,8 +192,6 @@ class WatchingPool(Pool):
             return last
         multiplexer = Multiplexer(self, self._watch_mutex)
         multiplexer.fresh = fresh
-        if last is not None:
-            multiplexer.round_trip = last.round_trip
         return multiplexer
 
 

@@ -1,0 +1,111 @@
+// The check of the shared connection for the watches that join it.
+
+import { detached } from "./caller.js";
+import { onTimeout } from "./lifetime.js";
+import { Request } from "./request.js";
+
+/** How long the connection may be silent for a joining watch before a PING checks it. */
+export const JOIN_MS = 500;
+
+/**
+ * Gives the joining watches a backup if their connection stalls. The server may have frozen before such a watch came, and a poll
+ * finds another one long before the READ is overdue.
+ *
+ * The connection has stalled if a PING on another connection ends before the next reply. The PING begins JOIN_MS later than that
+ * wait, so it ends later on a link that is only slow.
+ */
+export class JoinMonitor {
+  #pool;
+  #backUp;
+  /**
+   * The tags of the joining watches whose ADD has no reply.
+   * @type {Set<number>}
+   */
+  #waiting = new Set();
+  /** Identifies the time since the last reply. */
+  #silence = 0;
+  #stopTimer = () => {};
+  /**
+   * Ends the PING in flight.
+   * @type {AbortController | undefined}
+   */
+  #ping;
+  /** Whether all new requests have a backup. */
+  #stalled = false;
+
+  /**
+   * @param {import("./pool.js").Pool} pool
+   * @param {(tag: number) => unknown} backUp
+   */
+  constructor(pool, backUp) {
+    this.#pool = pool;
+    this.#backUp = backUp;
+  }
+
+  /**
+   * Notes a request that begins on an existing connection.
+   * @param {number} tag
+   * @param {boolean} joins
+   * @returns {void}
+   */
+  add(tag, joins) {
+    if (this.#stalled) {
+      detached(() => this.#backUp(tag));
+    } else if (joins) {
+      if (this.#waiting.size === 0) this.#startTimer();
+      this.#waiting.add(tag);
+    }
+  }
+
+  /**
+   * Ends a silence. The other requests go on waiting, because the reply may be older than they are.
+   * @param {number} [tag]
+   * @returns {void}
+   */
+  noteReply(tag) {
+    if (tag !== undefined) this.#waiting.delete(tag);
+    this.#silence++;
+    this.#stalled = false;
+    this.#stopTimer();
+    if (this.#waiting.size > 0) this.#startTimer();
+  }
+
+  /**
+   * Forgets a connection that has ended.
+   * @returns {void}
+   */
+  reset() {
+    this.#waiting.clear();
+    this.noteReply();
+  }
+
+  /**
+   * Ends the PING in flight, if there is one.
+   * @returns {void}
+   */
+  interrupt() {
+    this.#ping?.abort();
+  }
+
+  /** @returns {void} */
+  #startTimer() {
+    this.#stopTimer = detached(() => onTimeout(JOIN_MS, () => void this.#check()));
+  }
+
+  /**
+   * Sends the PING. A reply does not interrupt it, because that would close a connection of the pool. It is never rejected.
+   * @returns {Promise<void>}
+   */
+  async #check() {
+    if (this.#ping) return this.#startTimer(); // That PING began too early for this silence.
+    const silence = this.#silence;
+    this.#ping = new AbortController();
+    const request = new Request(this.#pool, { signal: this.#ping.signal });
+    await request.run("read", ["PING"]).catch(() => {}); // After an error, the backups go on searching.
+    this.#ping = undefined;
+    if (silence !== this.#silence) return;
+    this.#stalled = true;
+    this.#waiting.forEach((tag) => this.#backUp(tag));
+    this.#waiting.clear();
+  }
+}
