@@ -31,19 +31,16 @@ type watchConn struct {
 	// mux.mu guards the fields below.
 	unsent   []string // tags to add if they have a request, and otherwise to cancel
 	inFlight int      // batches
-	needsSet bool     // the next batch begins with OPEN
-	refused  bool     // the server has refused OPEN, so no further batch is sent
 }
 
 // watchBatch is a command for each tag, and then a READ unless no request is left.
 type watchBatch struct {
-	opening  [][]string // an OPEN before the commands, if the connection has no watch set
 	tags     []string
 	commands [][]string
 }
 
 func newWatchConn(m *watchMux, c *Client) *watchConn {
-	return &watchConn{mux: m, client: c, began: time.Now(), wake: make(chan struct{}, 1), needsSet: !c.conn.hasWatchSet}
+	return &watchConn{mux: m, client: c, began: time.Now(), wake: make(chan struct{}, 1)}
 }
 
 func (w *watchConn) settled() bool { return time.Since(w.began) >= settleTime }
@@ -61,8 +58,8 @@ func (w *watchConn) signal() {
 	}
 }
 
-// serve returns nil when there are no requests, and errMustPoll if the server refuses KWATCH. The connection then has no
-// watches, and any request may use it. After another error, the connection is closed.
+// serve returns nil when there are no requests. The watch set is then empty, and any request may use the connection.
+// After an error, the connection is closed.
 func (w *watchConn) serve(ctx context.Context) error {
 	m, nc := w.mux, w.client.conn.net
 	m.mu.Lock()
@@ -94,9 +91,6 @@ func (w *watchConn) serve(ctx context.Context) error {
 	m.mu.Unlock()
 
 	if err == nil && context.Cause(ctx) == errNoRequests {
-		if w.refused {
-			return errMustPoll
-		}
 		return nil
 	}
 	lost := w.client.abandon(cmp.Or(err, context.Cause(ctx)))
@@ -118,7 +112,7 @@ func (w *watchConn) write(ctx context.Context, batches chan<- watchBatch) error 
 			return errNoRequests
 		case len(batch.commands) > 0:
 			batches <- batch
-			if _, err := w.client.conn.net.Write(encode(slices.Concat(batch.opening, batch.commands))); err != nil {
+			if _, err := w.client.conn.net.Write(encode(batch.commands)); err != nil {
 				return err
 			}
 		default:
@@ -137,11 +131,8 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	needsRead := w.inFlight == 0 && len(m.requests) > 0
-	if w.refused || w.inFlight == watchBatchesMax || (len(w.unsent) == 0 && !needsRead) {
+	if w.inFlight == watchBatchesMax || (len(w.unsent) == 0 && !needsRead) {
 		return b, w.inFlight
-	}
-	if w.needsSet {
-		b.opening, w.needsSet = [][]string{{"KWATCH", "OPEN"}}, false
 	}
 	n := min(len(w.unsent), watchBatchMax)
 	b.tags, w.unsent = w.unsent[:n], w.unsent[n:]
@@ -159,42 +150,8 @@ func (w *watchConn) nextBatch() (b watchBatch, inFlight int) {
 	return b, w.inFlight
 }
 
-// receive handles the replies to a batch.
+// receive handles the replies to a batch. The positions from ADD count even if the READ gets no reply.
 func (w *watchConn) receive(ctx context.Context, b watchBatch) error {
-	err := w.receiveOpen(ctx, b.opening)
-	switch {
-	case err != nil:
-	case w.client.conn.hasWatchSet:
-		err = w.receiveCommands(ctx, b)
-	default: // The commands have failed too.
-		_, err = w.read(ctx, b.commands)
-	}
-	if err != nil {
-		return err
-	}
-	w.mux.mu.Lock()
-	defer w.mux.mu.Unlock()
-	w.inFlight--
-	w.refused = !w.client.conn.hasWatchSet
-	w.signal()
-	return nil
-}
-
-// receiveOpen records whether the server has accepted an OPEN, if there is one. A permanent refusal is no error.
-func (w *watchConn) receiveOpen(ctx context.Context, opening [][]string) error {
-	replies, err := w.read(ctx, opening)
-	if err != nil || len(replies) == 0 {
-		return err
-	}
-	if err = replies[0].Err(); refused(err) {
-		return nil
-	}
-	w.client.conn.hasWatchSet = err == nil
-	return err
-}
-
-// receiveCommands handles the replies after the OPEN. The positions from ADD count even if the READ gets no reply.
-func (w *watchConn) receiveCommands(ctx context.Context, b watchBatch) error {
 	replies, err := w.read(ctx, b.commands[:len(b.tags)])
 	events := make([]watchEvent, len(replies))
 	for i := range replies {
@@ -203,10 +160,16 @@ func (w *watchConn) receiveCommands(ctx context.Context, b watchBatch) error {
 	if err := cmp.Or(w.apply(events), err); err != nil {
 		return err
 	}
-	if len(b.commands) == len(b.tags) {
-		return nil
+	if len(b.commands) > len(b.tags) {
+		if err := w.receiveEvents(ctx, b.commands[len(b.tags)]); err != nil {
+			return err
+		}
 	}
-	return w.receiveEvents(ctx, b.commands[len(b.tags)])
+	w.mux.mu.Lock()
+	defer w.mux.mu.Unlock()
+	w.inFlight--
+	w.signal()
+	return nil
 }
 
 func (w *watchConn) receiveEvents(ctx context.Context, read []string) error {

@@ -220,7 +220,7 @@ func (m *watchMux) run() {
 // attempt serves the requests on one connection. It returns nil once there are none.
 func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	defer m.setAddr("")
-	err := m.connect(ctx, c)
+	err := m.open(ctx, c)
 	if err == errNoRequests {
 		return nil
 	}
@@ -242,8 +242,8 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	return err
 }
 
-// connect makes sure that c has a connection to a server that responds.
-func (m *watchMux) connect(ctx context.Context, c *Client) error {
+// open connects to a server, and gives the connection a watch set.
+func (m *watchMux) open(ctx context.Context, c *Client) error {
 	values := m.values()
 	if values == nil {
 		return errNoRequests
@@ -254,7 +254,21 @@ func (m *watchMux) connect(ctx context.Context, c *Client) error {
 		return err
 	}
 	m.setAddr(c.o.Addrs[c.next])
-	return nil
+	if c.conn.hasWatchSet {
+		return nil
+	}
+	limit := repeatPatience
+	if c.targets() > 1 { // OPEN needs no quorum, so it gets the time of a PING. Further watches wait for it.
+		limit = cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
+	}
+	_, err := m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
+	if refused(err) {
+		return errMustPoll
+	}
+	if err == nil {
+		c.conn.hasWatchSet = true
+	}
+	return err
 }
 
 func (m *watchMux) setAddr(addr string) {

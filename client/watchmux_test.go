@@ -314,26 +314,15 @@ func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
 	})
 }
 
-func TestFirstBatchDoesNotWaitForOpen(t *testing.T) {
+func TestOpenGetsTheTimeOfAPing(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.watch(f.t.Context(), "x", 10)
 		f.want("a KWATCH OPEN")
-		f.want("a KWATCH ADD 1 x SINCE 10")
-		f.want("a KWATCH READ slice")
-		f.watch(f.t.Context(), "y", 10)
-		if took := f.untilPoll(); took != joinTime {
-			f.t.Errorf("a further watch polled after %v", took)
-		}
-	})
-}
-
-func TestTransientRefusalOfOpenMovesTheWatches(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		f.watch(f.t.Context(), "x", 10)
-		f.want("a KWATCH OPEN").reply("-LOADING")
-		f.want("a KWATCH ADD 1 x SINCE 10")
-		f.want("a KWATCH READ slice")
-		f.want("b KWATCH OPEN")
+		time.Sleep(dialTimeoutDefault)
+		open := f.want("b KWATCH OPEN")
+		time.Sleep(dialTimeoutDefault - time.Millisecond)
+		open.reply("+OK")
+		f.want("b KWATCH ADD 1 x SINCE 10")
 	})
 }
 
@@ -386,13 +375,8 @@ func TestOnlyAStartedWatchOutlastsAnOutage(t *testing.T) {
 func TestWatchPollsIfItMust(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.watch(f.t.Context(), "x", 10)
-		for _, line := range []string{"a KWATCH OPEN", "a KWATCH ADD 1 x SINCE 10", "a KWATCH READ slice"} {
-			f.want(line).reply("-ERR unknown command")
-		}
+		f.want("a KWATCH OPEN").reply("-ERR unknown command")
 		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:20\r\n*0")
-		if dials := f.dials.Load(); dials != 1 {
-			f.t.Errorf("the pool has opened %d connections, want 1", dials)
-		}
 		for range pollTime / waitSlice {
 			time.Sleep(waitSlice)
 			f.want("a KCHANGES x SINCE 20 BLOCK 3000").reply("*2\r\n:20\r\n*0")

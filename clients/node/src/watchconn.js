@@ -28,8 +28,6 @@ export class WatchConnection {
    */
   #unsent;
   #batchesInFlight = 0;
-  /** Whether the server has refused OPEN, so that only the replies in flight remain. */
-  #refused = false;
   #flushScheduled = false;
   #stopTimer = () => {};
   /**
@@ -40,7 +38,7 @@ export class WatchConnection {
 
   /**
    * @param {import("./watchmux.js").WatchMux} mux
-   * @param {import("./connection.js").Connection} connection has no watches
+   * @param {import("./connection.js").Connection} connection has an empty watch set
    * @param {import("./pool.js").Server} server
    */
   constructor(mux, connection, server) {
@@ -61,8 +59,7 @@ export class WatchConnection {
   }
 
   /**
-   * Serves the requests until there are none or the server has refused OPEN, and all replies have arrived. After an error, the caller
-   * must close the connection.
+   * Serves the requests until there are none and all replies have arrived. After an error, the caller must close the connection.
    * @param {AbortSignal} signal
    * @returns {Promise<void>}
    */
@@ -77,23 +74,8 @@ export class WatchConnection {
         if (error) reject(error);
         else resolve();
       };
-      if (!this.#connection.hasWatchSet) this.#open();
       this.#flush();
     });
-  }
-
-  /**
-   * Gives the connection a watch set. The batches follow without waiting for the reply.
-   * @returns {void}
-   */
-  #open() {
-    const receive = (/** @type {any} */ reply) => {
-      this.#refused = isReply(reply);
-      this.#connection.hasWatchSet = !this.#refused;
-      if (this.#refused && isTransient(classify(this.#server.address, reply, true))) throw reply;
-    };
-    const [pending] = this.#connection.send([["KWATCH", "OPEN"]]);
-    pending.then(receive).catch((error) => this.#end?.(error));
   }
 
   /**
@@ -120,9 +102,9 @@ export class WatchConnection {
   #flush() {
     this.#flushScheduled = false;
     if (!this.#end) return;
-    while (!this.#refused && this.#unsent.size > 0 && this.#batchesInFlight < BATCHES_MAX) this.#sendBatch();
+    while (this.#unsent.size > 0 && this.#batchesInFlight < BATCHES_MAX) this.#sendBatch();
     if (this.#batchesInFlight > 0) return;
-    if (!this.#refused && this.#mux.requests.size > 0) this.#sendBatch();
+    if (this.#mux.requests.size > 0) this.#sendBatch();
     else this.#end();
   }
 
@@ -175,7 +157,7 @@ export class WatchConnection {
     if (!this.#end) return;
     this.#mux.joins.noteReply(tag);
     if (tag !== undefined) return this.#apply([[tag, reply, [], isReply(reply) ? reply.message : null]]);
-    if (isReply(reply) && !this.#refused) throw reply;
+    if (isReply(reply)) throw reply;
     this.#server.answered(this.#connection);
     this.#server.trimSpares(); // a client that only watches makes no other call that would
     this.#apply(reply);
@@ -193,7 +175,6 @@ export class WatchConnection {
    * @returns {void}
    */
   #apply(events) {
-    if (this.#refused) return;
     let transient;
     for (const [tag, position, changes, text] of events) {
       const request = this.#mux.requests.get(Number(tag));

@@ -2,8 +2,9 @@
 
 import { detached } from "./caller.js";
 import { now } from "./clock.js";
+import { isReply } from "./connection.js";
 import { Lifetime, onAbort, sleep } from "./lifetime.js";
-import { isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
+import { classify, isTransient, jittered, PAUSE_FIRST_MS, PAUSE_MAX_MS, Request, unavailable, WATCH_SLACK_MS } from "./request.js";
 import { WatchConnection } from "./watchconn.js";
 import { JoinMonitor } from "./watchjoin.js";
 
@@ -174,16 +175,27 @@ export class WatchMux {
   }
 
   /**
-   * Serves the requests on a connection, unless its server refuses KWATCH.
+   * Gives a connection a watch set, and serves the requests on it.
    * @param {import("./connection.js").Connection} connection
    * @param {import("./pool.js").Server} server
    * @param {AbortSignal} signal
    * @returns {Promise<void>}
    */
   async #serve(connection, server, signal) {
+    if (!connection.hasWatchSet) {
+      /** @type {any[]} */
+      const replies = [];
+      await connection.call([["KWATCH", "OPEN"]], this.#pool.probeTimeoutMs, signal, replies); // like PING, it needs no quorum
+      signal.throwIfAborted();
+      if (isReply(replies[0])) {
+        if (isTransient(classify(server.address, replies[0], true))) throw replies[0];
+        this.#pollUntil = now() + POLL_MS;
+        return;
+      }
+      connection.hasWatchSet = true;
+    }
     this.#connection = new WatchConnection(this, connection, server);
     await this.#connection.serve(signal);
-    if (!connection.hasWatchSet) this.#pollUntil = now() + POLL_MS;
   }
 
   /**

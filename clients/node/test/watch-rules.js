@@ -180,13 +180,14 @@ simulated("a failed backup does not end the watch", async (client, server) => {
   assert.equal(server.received("KCHANGES").length, 1);
 });
 
-simulated("the first batch does not wait for OPEN", async (client, server) => {
-  server.on("KWATCH", SILENCE);
+simulated("OPEN gets the time of a PING", async (client, server) => {
+  server.delaysMs["KWATCH OPEN"] = 2010;
   first(client, "a");
-  await sleep(10);
-  assert.deepEqual(server.received("KWATCH").map(([, verb]) => verb), ["OPEN", "ADD", "READ"]);
-  server.on("KCHANGES", [7n, page(7n)]);
-  assert.equal(await Promise.race([first(client, "b"), sleep(510)]), 7n);
+  await sleep(100);
+  server.delaysMs["KWATCH OPEN"] = 1990;
+  await sleep(4100);
+  assert.deepEqual(added(server), ["a@5"]);
+  assert.equal(server.calls.at(-1).connection.address, "second:1");
 });
 
 simulated("a slow reply makes no watch poll", async (client, server) => {
@@ -237,7 +238,7 @@ simulated("watches keep a slow connection, also while a page arrives or the even
 });
 
 simulated("the slack of watches doubles when it was not enough", async (client, server) => {
-  server.delaysMs = { PING: 1 };
+  server.delaysMs = { PING: 1, "KWATCH OPEN": 1 };
   server.delayMs = 8000;
   const result = first(client, "a");
   await sleep(7000);
@@ -278,14 +279,12 @@ simulated("a transient error moves a single watch at once, and several once a se
 });
 
 simulated("watches poll for a minute after OPEN is refused permanently", async (client, server) => {
-  const commands = 22; // OPEN, an ADD for each watch, and READ
-  server.on("KWATCH", errorReply("ERR unknown command 'KWATCH'"), commands);
-  server.on("KWATCH", errorReply("LOADING"), commands);
+  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"), 1);
+  server.on("KWATCH OPEN", errorReply("LOADING"), 1);
   allowPolling(server, "a", LARGE);
   for (let i = 0; i < 20; i++) first(client, "a");
   await sleep(59_000);
-  assert.equal(server.received("KWATCH").length, 2 * commands);
-  server.calls = [];
+  assert.equal(server.received("KWATCH").length, 2);
   await sleep(10_000);
   assert.deepEqual(added(server), Array(20).fill(`a@${LARGE}`));
   assert.equal(open(server).length, 5); // the pool keeps four idle connections
@@ -340,7 +339,7 @@ simulated("a wrong password and close end all watches", async (client, server) =
 });
 
 simulated("aborted watches leave no connection, whichever reply is missing", async (client, server) => {
-  for (const command of ["PING", "TIMESTAMP", "KWATCH", "KWATCH READ"]) {
+  for (const command of ["PING", "TIMESTAMP", "KWATCH OPEN", "KWATCH READ"]) {
     const controller = new AbortController();
     server.script = () => undefined;
     server.on(command, SILENCE);

@@ -1318,12 +1318,12 @@ class Watches(unittest.TestCase):
         self.assertEqual(((await wait).timestamp, len(server.received("KCHANGES"))), (101, 1))
 
     @simulated
-    async def test_the_first_batch_does_not_wait_for_open(self, client: Client, server: Server) -> None:
-        server.delays = {"KWATCH OPEN": 5}
-        await start_watches(client, "a", since=100)
-        self.assertEqual([command[1] for command in server.received("KWATCH")], ["OPEN", "ADD", "READ"])
-        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
-        self.assertEqual((await asyncio.wait_for(anext(client.watch("b", since=100)), 0.6)).timestamp, 101)
+    async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
+        server.delays = {"KWATCH OPEN": 2.01}
+        await start_watches(client, "a")
+        server.delays = {"KWATCH OPEN": 1.99}
+        await asyncio.sleep(4.1)
+        self.assertEqual(watched(server), [("second:1", ["a"])])
 
     @simulated
     async def test_a_slow_reply_makes_no_watch_poll(self, client: Client, server: Server) -> None:
@@ -1477,14 +1477,13 @@ class Watches(unittest.TestCase):
 
     @simulated
     async def test_watches_poll_an_older_server_for_a_minute(self, client: Client, server: Server) -> None:
-        server.on("KWATCH", "unknown command 'KWATCH'", times=3)
+        server.on("KWATCH OPEN", "unknown command 'KWATCH'", times=1)
         server.on("KCHANGES", [120, []])
         server.delays["KCHANGES a"] = 3
-        await start_watches(client, "a", since=1)
-        await asyncio.sleep(3 + 62)  # the simulated READ fails only after its slice
+        await start_watches(client, "a")
+        await asyncio.sleep(62)
         self.assertEqual(len(server.received("KCHANGES a")), 20)
-        self.assertEqual([add[-1] for add in server.received("KWATCH ADD")], ["1", "120"])
-        self.assertEqual(len(server.connections), 1)
+        self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a", "SINCE", "120"]])
 
     @simulated
     async def test_a_watch_beyond_the_limit_polls_for_one_slice(self, client: Client, server: Server) -> None:

@@ -37,7 +37,6 @@ _SETTLE_TIME = 1.0
 _POLL_TIME = 60.0  # how long watches poll after a server has refused KWATCH, or for lack of a wake-up
 _EXIT_TIME = 0.002  # for a thread, after its last statement
 _OPEN = (b"KWATCH", b"OPEN")
-_OPEN_TAG = b""  # stands for that command among the tags in flight
 
 
 class MustPollError(Exception):
@@ -93,7 +92,6 @@ class Multiplexer(Request):
         self._slack = WATCH_SLACK
         self._in_flight: collections.deque[bytes | None] = collections.deque()  # the tags; None is a READ
         self._batches = 0  # in flight
-        self._refused = False  # whether the server has refused OPEN, so that only the replies in flight remain
         self._ended = pool.runtime.event()  # set as the last step of the thread or task
         self._ended_at = -math.inf
         self._mutex = mutex  # guards the fields below and the cursors of the requests
@@ -237,41 +235,45 @@ class Multiplexer(Request):
         self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
     ) -> None:
         """Serve the requests on one link. The attempt succeeds once there are none."""
-        carried = link.connection.open_wakeup() and await self._carry(link)
-        if not carried:
+        link.has_watch_set = link.has_watch_set or await self._open(link.connection)
+        if link.has_watch_set and link.connection.open_wakeup():
+            await self._carry(link)
+        else:
             with self._mutex:
                 self.poll_until = _clock.now() + _POLL_TIME
                 for request in self.requests.values():
                     request.cursor.reached = True
         replies.append(None)
 
-    async def _carry(self, link: Link) -> bool:
-        """Return False if the server refuses KWATCH permanently."""
+    async def _open(self, connection: Connection) -> bool:
+        """Give a connection a watch set. Return False if the server refuses that permanently."""
+        replies: list[Any] = []
+        await connection.call([_OPEN], self.pool.probe_timeout, replies)  # like PING, it needs no quorum
+        refused = isinstance(replies[0], ReplyError)
+        if refused and is_transient(self._classify(replies[0])):
+            raise replies[0]
+        return not refused
+
+    async def _carry(self, link: Link) -> None:
         self._in_flight.clear()
         self._batches = 0
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
         try:
-            if not link.has_watch_set:
-                self._in_flight.append(_OPEN_TAG)
-                link.connection.send([_OPEN])
             while self.scope.error() is None:
                 replies = await self._await_replies(link.connection)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
                     self._apply(replies)
-                    has_work = not self._refused and (self.requests or self._unsent)
-                    if not (has_work or self._in_flight):
-                        break
+                    if not (self.requests or self._in_flight or self._unsent):
+                        return
                     self._stop_if_idle()
         finally:
             with self._mutex:
                 self._connection = None
                 self._joins.reset()
             link.connection.close_wakeup()
-        link.has_watch_set = not self._refused
-        return link.has_watch_set
 
     def _request_backup(self, tag: bytes) -> None:
         request = self.requests.get(tag)
@@ -304,7 +306,7 @@ class Multiplexer(Request):
         """Return the commands that are due, if any, and count them as in flight."""
         with self._mutex:
             due = bool(self._unsent) or self._batches == 0
-            if not due or self._refused or self._batches == _BATCHES_MAX:
+            if not due or self._batches == _BATCHES_MAX:
                 return []
             tags = [self._unsent.popleft() for _ in range(min(len(self._unsent), _BATCH_MAX))]
             self._in_flight += [*tags, None]
@@ -345,12 +347,6 @@ class Multiplexer(Request):
         """Convert the reply to the oldest command in flight to tags with their position, page and error."""
         tag = self._in_flight.popleft()
         self._joins.note_reply(tag)
-        if tag == _OPEN_TAG and isinstance(reply, ReplyError):
-            if is_transient(self._classify(reply)):
-                raise reply
-            self._refused = True
-        if tag == _OPEN_TAG or self._refused:
-            return []
         if tag is not None:
             return [(tag, 0, [], reply) if isinstance(reply, ReplyError) else (tag, reply, [], None)]
         if isinstance(reply, ReplyError):
