@@ -606,6 +606,16 @@ class Watches(unittest.TestCase):
         wanted = {f"name={self.name}", f"kwatch={count}"}
         until(lambda: any(wanted <= set(line.split()) for line in operator("CLIENT", "LIST").decode().splitlines()))
 
+    def test_a_watch_is_the_first_user_of_a_connection(self) -> None:
+        async def first_change() -> kahuna.Commit:
+            async with kahuna.aio.Client(ADDR, timeout=PATIENCE) as client:
+                return await anext(client.watch(self.name, since=since))
+
+        since = operator("TIMESTAMP")
+        operator("SET", self.name, 1)
+        self.assertEqual(next(self.client.watch(self.name, since=since)).changes[0].text, "1")
+        self.assertEqual(asyncio.run(first_change()).changes[0].text, "1")
+
     def test_a_watch_polls_on_the_same_connection_without_spare_descriptors(self) -> None:
         since = self.client.timestamp()
         self.client.set(self.name, 1)
