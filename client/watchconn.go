@@ -59,12 +59,13 @@ func (w *watchConn) signal() {
 }
 
 // serve returns nil when there are no requests. The watch set is then empty, and any request may use the connection.
-// After an error, the connection is closed.
-func (w *watchConn) serve(ctx context.Context) error {
+// After an error, the connection is closed. opened is whether the server has just answered OPEN.
+func (w *watchConn) serve(ctx context.Context, opened bool) error {
 	m, nc := w.mux, w.client.conn.net
 	m.mu.Lock()
 	m.conn, m.failure = w, nil
 	w.unsent = slices.Collect(maps.Keys(m.requests))
+	m.joins.start(m.requests, opened)
 	m.mu.Unlock()
 
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -23,6 +23,15 @@ type joinMonitor struct {
 	stalled bool // all new requests then have a backup
 }
 
+// start is told of the requests that have waited for the connection. They need no check if the server has just answered
+// OPEN. Nor does a single one, for which the connection is that of an ordinary request.
+func (j *joinMonitor) start(requests map[string]*pageRequest, opened bool) {
+	for tag, r := range requests {
+		r.cursor.joins = r.cursor.joins && !opened && len(requests) > 1
+		j.add(tag, r)
+	}
+}
+
 // add is told of each request that begins on an existing connection.
 func (j *joinMonitor) add(tag string, r *pageRequest) {
 	switch {
@@ -32,6 +41,7 @@ func (j *joinMonitor) add(tag string, r *pageRequest) {
 		j.waiting[tag] = r
 		j.startTimer()
 	}
+	r.cursor.joins = false
 }
 
 // noteReply ends a silence. The other requests go on waiting, because the reply may be older than they are.

@@ -141,7 +141,6 @@ func (m *watchMux) add(r *pageRequest) (tag string, err error) {
 		m.conn.send(tag)
 		m.joins.add(tag, r)
 	}
-	r.cursor.joins = false
 	if !m.running {
 		m.running = true
 		go m.run()
@@ -220,7 +219,7 @@ func (m *watchMux) run() {
 // attempt serves the requests on one connection. It returns nil once there are none.
 func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	defer m.setAddr("")
-	err := m.open(ctx, c)
+	opened, err := m.open(ctx, c)
 	if err == errNoRequests {
 		return nil
 	}
@@ -230,7 +229,7 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	worked := false
 	if err == nil {
 		conn := newWatchConn(m, c)
-		err = conn.serve(ctx)
+		err = conn.serve(ctx, opened)
 		worked = (Unchanged(err) || Uncertain(err)) && conn.settled()
 	}
 	if err == nil || err == errMustPoll {
@@ -242,33 +241,33 @@ func (m *watchMux) attempt(ctx context.Context, c *Client) error {
 	return err
 }
 
-// open connects to a server, and gives the connection a watch set.
-func (m *watchMux) open(ctx context.Context, c *Client) error {
+// open connects to a server, and gives the connection a watch set. opened is false if it already had one.
+func (m *watchMux) open(ctx context.Context, c *Client) (opened bool, err error) {
 	values := m.values()
 	if values == nil {
-		return errNoRequests
+		return false, errNoRequests
 	}
 	ctx, cancel := within(values, ctx)
 	defer cancel()
 	if err := m.pool.probe(ctx, c); err != nil {
-		return err
+		return false, err
 	}
 	m.setAddr(c.o.Addrs[c.next])
 	if c.conn.hasWatchSet {
-		return nil
+		return false, nil
 	}
 	limit := repeatPatience
 	if c.targets() > 1 { // OPEN needs no quorum, so it gets the time of a PING. Further watches wait for it.
 		limit = cmp.Or(m.pool.o.DialTimeout, dialTimeoutDefault)
 	}
-	_, err := m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
+	_, err = m.pool.doMonitored(ctx, c, patience{least: limit, most: limit}, "KWATCH", "OPEN")
 	if refused(err) {
-		return errMustPoll
+		return false, errMustPoll
 	}
 	if err == nil {
 		c.conn.hasWatchSet = true
 	}
-	return err
+	return err == nil, err
 }
 
 func (m *watchMux) setAddr(addr string) {

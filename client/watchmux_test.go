@@ -232,6 +232,34 @@ func TestSlowLinkCausesNoBackup(t *testing.T) {
 	}
 }
 
+func TestWatchesThatBeginTogetherGetABackupUnlessOpenHasChecked(t *testing.T) {
+	for _, c := range []struct {
+		tags   []string
+		opened bool
+		want   bool
+	}{{[]string{"1", "2"}, false, true}, {[]string{"1", "2"}, true, false}, {[]string{"1"}, false, false}} {
+		withFeedServers(t, func(f *feedServers) {
+			m := f.pool.watches
+			m.mu.Lock()
+			for _, tag := range c.tags {
+				m.requests[tag] = &pageRequest{ctx: f.t.Context(), cursor: &feedCursor{joins: true}, stalled: make(chan struct{})}
+			}
+			m.joins.start(m.requests, c.opened)
+			stalled := m.requests["1"].stalled
+			m.mu.Unlock()
+			got := false
+			select {
+			case <-stalled:
+				got = true
+			case <-time.After(2 * joinTime):
+			}
+			if got != c.want {
+				f.t.Errorf("%+v: the backup is %v", c, got)
+			}
+		})
+	}
+}
+
 // The server may have sent that reply before it froze.
 func TestEarlierReplyOnlyPostponesTheBackup(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {

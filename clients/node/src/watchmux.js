@@ -80,8 +80,10 @@ export class WatchMux {
         resolve(changes);
       };
       this.requests.set(tag, { cursor, resolve: removing(deliver), reject: removing(reject) });
-      if (this.#connection?.serving) this.joins.add(tag, cursor.joins);
-      cursor.joins = false;
+      if (this.#connection?.serving) {
+        this.joins.add(tag, cursor.joins);
+        cursor.joins = false;
+      }
       if (this.#running) this.#connection?.update(tag);
       else void detached(() => this.#run());
     });
@@ -182,6 +184,8 @@ export class WatchMux {
    * @returns {Promise<void>}
    */
   async #serve(connection, server, signal) {
+    // The reply to OPEN checks the connection. For a single request, it is the connection of an ordinary one.
+    const needsCheck = connection.hasWatchSet && this.requests.size > 1;
     if (!connection.hasWatchSet) {
       /** @type {any[]} */
       const replies = [];
@@ -193,6 +197,10 @@ export class WatchMux {
         return;
       }
       connection.hasWatchSet = true;
+    }
+    for (const [tag, { cursor }] of this.requests) {
+      this.joins.add(tag, needsCheck && cursor.joins);
+      cursor.joins = false;
     }
     this.#connection = new WatchConnection(this, connection, server);
     await this.#connection.serve(signal);

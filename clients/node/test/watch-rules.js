@@ -125,6 +125,23 @@ simulated("a slow link causes no backup", async (client, server) => {
   assert.deepEqual([server.connections.size, open(server).length], [2, 2]);
 });
 
+simulated("watches that begin together get a backup", async (client, server) => {
+  server.on("KCHANGES", SILENCE);
+  server.delayMs = 1000;
+  server.delaysMs = { PING: 1, "KWATCH OPEN": 1 };
+  // OPEN checks the first two. The others reuse their connection.
+  for (const [prefixes, polls] of [[["a", "b"], 0], [["c"], 0], [["d", "e"], 2]]) {
+    const waits = prefixes.map((prefix) => first(client, prefix));
+    await sleep(900);
+    assert.equal(server.received("KCHANGES").length, polls, prefixes.join());
+    for (const [i, prefix] of prefixes.entries()) {
+      server.emit(prefix, 6n, page(6n));
+      await waits[i];
+      await sleep(10);
+    }
+  }
+});
+
 simulated("an earlier reply only postpones the backup", async (client, server) => {
   first(client, "a");
   await sleep(10);

@@ -1279,6 +1279,19 @@ class Watches(unittest.TestCase):
         self.assertEqual([connection.open for connection in server.connections], [True, True])
 
     @simulated
+    async def test_watches_that_begin_together_get_a_backup(self, client: Client, server: Server) -> None:
+        server.on("KCHANGES", SILENCE)
+        server.delays = {"KWATCH ADD": 1}
+        # OPEN checks the first two. The others reuse their connection.
+        for prefixes, polls in (("ab", 0), ("c", 0), ("de", 2)):
+            waits = await start_watches(client, *prefixes, since=100)
+            await asyncio.sleep(2)
+            self.assertEqual(len(server.received("KCHANGES")), polls, prefixes)
+            for prefix in prefixes:
+                server.notify(prefix, 101)
+            await asyncio.gather(*waits)
+
+    @simulated
     async def test_an_earlier_reply_only_postpones_the_backup(self, client: Client, server: Server) -> None:
         began = time.monotonic()
         await start_watches(client, "a")

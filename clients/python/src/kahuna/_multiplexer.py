@@ -109,7 +109,7 @@ class Multiplexer(Request):
         self.requests[request.tag] = request
         if self._connection is not None:
             self._joins.add(request.tag, request.cursor.joins)
-        request.cursor.joins = False
+            request.cursor.joins = False
         self._announce(request.tag)
 
     def cancel(self, request: PageRequest) -> None:
@@ -235,9 +235,10 @@ class Multiplexer(Request):
         self, link: Link, commands: Commands, timeout: float, patience: Patience | None, replies: list[Any]
     ) -> None:
         """Serve the requests on one link. The attempt succeeds once there are none."""
+        opened = not link.has_watch_set
         link.has_watch_set = link.has_watch_set or await self._open(link.connection)
         if link.has_watch_set and link.connection.open_wakeup():
-            await self._carry(link)
+            await self._carry(link, opened)
         else:
             with self._mutex:
                 self.poll_until = _clock.now() + _POLL_TIME
@@ -254,12 +255,17 @@ class Multiplexer(Request):
             raise replies[0]
         return not refused
 
-    async def _carry(self, link: Link) -> None:
+    async def _carry(self, link: Link, opened: bool) -> None:
         self._in_flight.clear()
         self._batches = 0
         with self._mutex:
             self._connection = link.connection
             self._unsent = collections.deque(self.requests)
+            # The reply to OPEN has checked the link. For a single request, it is the link of an ordinary one.
+            needs_check = not opened and len(self.requests) > 1
+            for tag, request in self.requests.items():
+                self._joins.add(tag, needs_check and request.cursor.joins)
+                request.cursor.joins = False
         try:
             while self.scope.error() is None:
                 replies = await self._await_replies(link.connection)
