@@ -11,8 +11,8 @@ const joinTime = 500 * time.Millisecond
 // joinMonitor gives the joining watches a backup if their connection stalls. The server may have frozen before such a
 // watch came, and a poll finds another one long before the READ is overdue.
 //
-// The connection has stalled if a PING on another connection ends before the next reply. The PING begins joinTime later
-// than that wait, so it ends later on a link that is only slow.
+// The connection has stalled if a PING on a new connection ends before the next reply. The PING begins joinTime later
+// than that wait, so it ends later on a link that is only slow. An idle connection could be silent too.
 //
 // mux.mu guards the fields, and the callers of the methods hold it.
 type joinMonitor struct {
@@ -82,10 +82,10 @@ func (j *joinMonitor) startTimer() {
 	j.timer = timer
 }
 
-// ping runs without mux.mu. A reply does not interrupt it, because that would close a connection of the pool.
+// ping runs without mux.mu.
 func (j *joinMonitor) ping(silence *time.Timer) {
 	if values := j.mux.values(); values != nil {
-		ctx, cancel := context.WithTimeout(values, reachTimeout)
+		ctx, cancel := context.WithTimeout(onFreshConnection(values), reachTimeout)
 		defer cancel()
 		j.mux.pool.call(ctx, true, "PING") // After an error, the backups go on searching.
 	}

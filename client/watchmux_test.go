@@ -225,8 +225,8 @@ func TestSlowLinkCausesNoBackup(t *testing.T) {
 				f.interrupt(fmt.Sprintf("a KWATCH ADD %d y SINCE 10", tag), ":10")
 			}
 			f.want("")
-			if dials := f.dials.Load(); dials != 2 {
-				f.t.Errorf("the pool has opened %d connections at a round trip of %v, want 2", dials, roundTrip)
+			if dials := f.dials.Load(); dials > 3 {
+				f.t.Errorf("the pool has opened %d connections at a round trip of %v, want one PING at a time", dials, roundTrip)
 			}
 		})
 	}
@@ -258,6 +258,23 @@ func TestWatchesThatBeginTogetherGetABackupUnlessOpenHasChecked(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBackupDoesNotWaitForAnIdleConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.first()
+		silent, _ := net.Pipe()
+		if _, err := f.pool.Do(f.t.Context(), "PING"); err != nil {
+			f.t.Fatal(err)
+		}
+		idle := f.pool.idle[0][0].conn
+		defer idle.net.Close()
+		idle.net = silent
+		f.watch(f.t.Context(), "y", 10)
+		if took := f.untilPoll(); took != joinTime {
+			f.t.Errorf("the watch polled after %v", took)
+		}
+	})
 }
 
 // The server may have sent that reply before it froze.

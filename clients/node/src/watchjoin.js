@@ -11,8 +11,8 @@ export const JOIN_MS = 500;
  * Gives the joining watches a backup if their connection stalls. The server may have frozen before such a watch came, and a poll
  * finds another one long before the READ is overdue.
  *
- * The connection has stalled if a PING on another connection ends before the next reply. The PING begins JOIN_MS later than that
- * wait, so it ends later on a link that is only slow.
+ * The connection has stalled if a PING on a new connection ends before the next reply. The PING begins JOIN_MS later than that
+ * wait, so it ends later on a link that is only slow. An idle connection could be silent too.
  */
 export class JoinMonitor {
   #pool;
@@ -93,7 +93,7 @@ export class JoinMonitor {
   }
 
   /**
-   * Sends the PING. A reply does not interrupt it, because that would close a connection of the pool. It is never rejected.
+   * Sends the PING. It is never rejected.
    * @returns {Promise<void>}
    */
   async #check() {
@@ -101,7 +101,14 @@ export class JoinMonitor {
     const silence = this.#silence;
     this.#ping = new AbortController();
     const request = new Request(this.#pool, { signal: this.#ping.signal });
-    await request.run("read", ["PING"]).catch(() => {}); // After an error, the backups go on searching.
+    request.fresh = true;
+    try {
+      await request.run("read", ["PING"]);
+      // Its connection replaces an idle one. The abort of all watches closes only one for each, and the rest keep the process running.
+      this.#pool.servers[request.index].closeIdle(1, 1);
+    } catch {
+      // The backups go on searching.
+    }
     this.#ping = undefined;
     if (silence !== this.#silence) return;
     this.#stalled = true;

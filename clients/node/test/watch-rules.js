@@ -81,6 +81,7 @@ simulated("a stalled consumer has no request, and its connection returns to the 
 simulated("a new watch polls while the connection is silent", async (client, server) => {
   first(client, "a");
   await sleep(10);
+  await client.get("leaves an idle connection");
   server.dropConnections();
   server.on("KCHANGES", [7n, page(7n)]);
   const watch = client.watch("b", { since: 5n });
@@ -122,7 +123,8 @@ simulated("a slow link causes no backup", async (client, server) => {
     await sleep(delayMs + 10);
   }
   assert.deepEqual(server.received("KCHANGES"), []);
-  assert.deepEqual([server.connections.size, open(server).length], [2, 2]);
+  await sleep(10_000);
+  assert.equal(open(server).length, 2);
 });
 
 simulated("watches that begin together get a backup", async (client, server) => {

@@ -1243,6 +1243,7 @@ class Watches(unittest.TestCase):
     @simulated
     async def test_a_new_watch_polls_while_the_connection_is_silent(self, client: Client, server: Server) -> None:
         await start_watches(client, "a")
+        await client.get("leaves an idle connection")
         server.drop_connections()
         server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
         watch = client.watch("b", since=100)
@@ -1276,7 +1277,7 @@ class Watches(unittest.TestCase):
             server.delay = round_trip
             await join_in_silence(client, server, round_trip)
         self.assertEqual(server.received("KCHANGES"), [])
-        self.assertEqual([connection.open for connection in server.connections], [True, True])
+        self.assertTrue(all(connection.open for connection in server.connections))
 
     @simulated
     async def test_watches_that_begin_together_get_a_backup(self, client: Client, server: Server) -> None:

@@ -18,8 +18,8 @@ class JoinMonitor:
     """Gives the joining watches a backup if their connection stalls.
 
     The server may have frozen before such a watch came, and a poll finds another one long before the READ is overdue.
-    The connection has stalled if a PING on another connection ends before the next reply. The PING begins JOIN_TIME
-    later than that wait, so it ends later on a link that is only slow.
+    The connection has stalled if a PING on a new connection ends before the next reply. The PING begins JOIN_TIME
+    later than that wait, so it ends later on a link that is only slow. An idle connection could be silent too.
 
     The callers of the methods hold the mutex.
     """
@@ -57,7 +57,7 @@ class JoinMonitor:
         self.note_reply(None)
 
     def check(self) -> None:
-        """Start the PING if it is due. A reply does not interrupt it, because that would close a link of the pool."""
+        """Start the PING if it is due."""
         if _clock.now() < self.due:
             return
         if self._ping is not None:  # it began too early for this silence
@@ -75,8 +75,10 @@ class JoinMonitor:
             self._ping.end(CancelledError("the check of the watches' connection has ended"))
 
     async def _send_ping(self) -> None:
+        request = Request(self._pool, self._ping)
+        request.fresh = True
         with contextlib.suppress(Exception):  # the backups then go on searching
-            await Request(self._pool, self._ping).run(Effect.READ, "PING")
+            await request.run(Effect.READ, "PING")
 
     def _end_ping(self, silence: int) -> None:
         with self._mutex:
