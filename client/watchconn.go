@@ -51,6 +51,13 @@ func (w *watchConn) send(tag string) {
 	w.signal()
 }
 
+// noteBytes keeps a large page from counting as silence. A backup would compete with it for the link.
+func (w *watchConn) noteBytes() {
+	w.mux.mu.Lock()
+	defer w.mux.mu.Unlock()
+	w.mux.joins.noteReply(nil)
+}
+
 func (w *watchConn) signal() {
 	select {
 	case w.wake <- struct{}{}:
@@ -70,6 +77,7 @@ func (w *watchConn) serve(ctx context.Context, opened bool) error {
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	w.client.conn.received = w.noteBytes
 	nc.SetDeadline(time.Time{}) // fails only on a closed connection
 	batches := make(chan watchBatch, watchBatchesMax)
 	go func() {
@@ -86,6 +94,7 @@ func (w *watchConn) serve(ctx context.Context, opened bool) error {
 			nc.SetDeadline(past) // ends a blocked write
 		}
 	}
+	w.client.conn.received = nil
 	m.mu.Lock()
 	m.conn = nil
 	m.joins.reset()

@@ -11,8 +11,8 @@ const joinTime = 500 * time.Millisecond
 // joinMonitor gives the joining watches a backup if their connection stalls. The server may have frozen before such a
 // watch came, and a poll finds another one long before the READ is overdue.
 //
-// The connection has stalled if a PING on a new connection ends before the next reply. The PING begins joinTime later
-// than that wait, so it ends later on a link that is only slow. An idle connection could be silent too.
+// The connection has stalled if a PING on a new connection ends before the next byte arrives. The PING begins joinTime
+// later than that wait, so it ends later on a link that is only slow. An idle connection could be silent too.
 //
 // mux.mu guards the fields, and the callers of the methods hold it.
 type joinMonitor struct {

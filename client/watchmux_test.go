@@ -277,6 +277,20 @@ func TestBackupDoesNotWaitForAnIdleConnection(t *testing.T) {
 	})
 }
 
+func TestArrivingPageIsNoSilence(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		_, read := f.first()
+		f.watch(f.t.Context(), "y", 10)
+		for _, part := range []string{"*1", "*4", "+1", ":50"} {
+			time.Sleep(joinTime - time.Millisecond)
+			read.reply("%s", part)
+		}
+		if took := f.untilPoll(); took != joinTime {
+			f.t.Errorf("the watch polled %v after the last byte", took)
+		}
+	})
+}
+
 // The server may have sent that reply before it froze.
 func TestEarlierReplyOnlyPostponesTheBackup(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {

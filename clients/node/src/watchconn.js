@@ -53,6 +53,11 @@ export class WatchConnection {
     return now() - this.#began >= SETTLE_MS;
   }
 
+  /** @returns {number} when the last byte arrived */
+  get received() {
+    return this.#connection.received;
+  }
+
   /** @returns {boolean} */
   get serving() {
     return this.#end !== undefined;

@@ -11,12 +11,15 @@ export const JOIN_MS = 500;
  * Gives the joining watches a backup if their connection stalls. The server may have frozen before such a watch came, and a poll
  * finds another one long before the READ is overdue.
  *
- * The connection has stalled if a PING on a new connection ends before the next reply. The PING begins JOIN_MS later than that
- * wait, so it ends later on a link that is only slow. An idle connection could be silent too.
+ * The connection has stalled if a PING on a new connection ends before the next byte arrives. The PING begins JOIN_MS later than
+ * that wait, so it ends later on a link that is only slow. An idle connection could be silent too.
  */
 export class JoinMonitor {
   #pool;
   #backUp;
+  #received;
+  /** The result of #received at the start of the silence. */
+  #lastByte = -Infinity;
   /**
    * The tags of the joining watches whose ADD has no reply.
    * @type {Set<number>}
@@ -36,10 +39,12 @@ export class JoinMonitor {
   /**
    * @param {import("./pool.js").Pool} pool
    * @param {(tag: number) => unknown} backUp
+   * @param {() => number} received returns when the last byte arrived
    */
-  constructor(pool, backUp) {
+  constructor(pool, backUp, received) {
     this.#pool = pool;
     this.#backUp = backUp;
+    this.#received = received;
   }
 
   /**
@@ -49,6 +54,7 @@ export class JoinMonitor {
    * @returns {void}
    */
   add(tag, joins) {
+    this.#noteBytes();
     if (this.#stalled) {
       detached(() => this.#backUp(tag));
     } else if (joins) {
@@ -65,9 +71,20 @@ export class JoinMonitor {
   noteReply(tag) {
     if (tag !== undefined) this.#waiting.delete(tag);
     this.#silence++;
+    this.#lastByte = this.#received();
     this.#stalled = false;
     this.#stopTimer();
     if (this.#waiting.size > 0) this.#startTimer();
+  }
+
+  /**
+   * Keeps a large page from counting as silence. A backup would compete with it for the link.
+   * @returns {boolean} whether bytes have ended the silence
+   */
+  #noteBytes() {
+    const arrived = this.#received() !== this.#lastByte;
+    if (arrived) this.noteReply();
+    return arrived;
   }
 
   /**
@@ -97,6 +114,7 @@ export class JoinMonitor {
    * @returns {Promise<void>}
    */
   async #check() {
+    if (this.#noteBytes()) return;
     if (this.#ping) return this.#startTimer(); // That PING began too early for this silence.
     const silence = this.#silence;
     this.#ping = new AbortController();
@@ -110,7 +128,7 @@ export class JoinMonitor {
       // The backups go on searching.
     }
     this.#ping = undefined;
-    if (silence !== this.#silence) return;
+    if (this.#noteBytes() || silence !== this.#silence) return;
     this.#stalled = true;
     this.#waiting.forEach((tag) => this.#backUp(tag));
     this.#waiting.clear();

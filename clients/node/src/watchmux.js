@@ -52,7 +52,7 @@ export class WatchMux {
   /** @param {import("./pool.js").Pool} pool */
   constructor(pool) {
     this.#pool = pool;
-    this.joins = new JoinMonitor(pool, (tag) => this.#pollAsBackup(tag));
+    this.joins = new JoinMonitor(pool, (tag) => this.#pollAsBackup(tag), () => this.#connection?.received ?? -Infinity);
   }
 
   /**
@@ -198,11 +198,11 @@ export class WatchMux {
       }
       connection.hasWatchSet = true;
     }
+    this.#connection = new WatchConnection(this, connection, server);
     for (const [tag, { cursor }] of this.requests) {
       this.joins.add(tag, needsCheck && cursor.joins);
       cursor.joins = false;
     }
-    this.#connection = new WatchConnection(this, connection, server);
     await this.#connection.serve(signal);
   }
 

@@ -144,6 +144,27 @@ simulated("watches that begin together get a backup", async (client, server) => 
   }
 });
 
+simulated("an arriving page is no silence", async (client, server) => {
+  first(client, "a");
+  await sleep(10);
+  const [shared] = server.connections;
+  server.dropConnections();
+  server.on("KCHANGES", SILENCE);
+  server.delayMs = 300;
+  first(client, "b");
+  for (const pauseMs of [600, 300, 300, 300, 300]) { // The first bytes arrive during the PING.
+    await sleep(pauseMs);
+    shared.received = now();
+  }
+  assert.deepEqual([server.connections.size, server.received("KCHANGES")], [2, []]);
+  await sleep(2000);
+  assert.equal(server.received("KCHANGES").length, 1);
+  shared.received = now();
+  first(client, "c");
+  await sleep(450);
+  assert.equal(server.received("KCHANGES").length, 1);
+});
+
 simulated("an earlier reply only postpones the backup", async (client, server) => {
   first(client, "a");
   await sleep(10);

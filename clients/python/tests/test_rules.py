@@ -1293,6 +1293,24 @@ class Watches(unittest.TestCase):
             await asyncio.gather(*waits)
 
     @simulated
+    async def test_an_arriving_page_is_no_silence(self, client: Client, server: Server) -> None:
+        await start_watches(client, "a")
+        server.drop_connections()
+        server.on("KCHANGES", SILENCE)
+        server.delay = 0.2
+        await start_watches(client, "b", since=100)
+        for pause in (0.5, 0.3, 0.3, 0.3, 0.3):  # the first bytes arrive during the PING
+            await asyncio.sleep(pause)
+            server.connections[0].received = _clock.now()
+        self.assertEqual((len(server.connections), server.received("KCHANGES")), (2, []))
+        await asyncio.sleep(2)
+        self.assertEqual(len(server.received("KCHANGES")), 1)
+        server.connections[0].received = _clock.now()
+        await start_watches(client, "c", since=100)
+        await asyncio.sleep(0.35)
+        self.assertEqual(len(server.received("KCHANGES")), 1)
+
+    @simulated
     async def test_an_earlier_reply_only_postpones_the_backup(self, client: Client, server: Server) -> None:
         began = time.monotonic()
         await start_watches(client, "a")

@@ -331,7 +331,7 @@ _wakeable: "weakref.WeakSet[ThreadConnection]" = weakref.WeakSet()
 
 
 class ThreadConnection:
-    received = float("-inf")  # a call reads to its end any reply that has begun
+    received = float("-inf")  # only receive sets it, because a call reads to its end any reply that has begun
 
     def __init__(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> None:
         self._endpoint = endpoint
@@ -414,6 +414,8 @@ class ThreadConnection:
         self._check()
         if self._wakeup[0].fileno() in ready:
             self._wakeup[0].recv(_CHUNK_BYTES)
+        if _await_readable(self._socket, 0):  # another thread may ask while this one reads a large reply
+            self.received = _clock.now()
         self._read(replies)
         return replies
 

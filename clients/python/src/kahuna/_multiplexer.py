@@ -101,7 +101,7 @@ class Multiplexer(Request):
         # The tags to add if they have a request, and otherwise to cancel.
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
-        self._joins = JoinMonitor(pool, mutex, self._request_backup)
+        self._joins = JoinMonitor(pool, mutex, self._request_backup, self._last_received)
 
     def add(self, request: PageRequest) -> None:
         """Begin a request. The caller holds the mutex."""
@@ -280,6 +280,9 @@ class Multiplexer(Request):
                 self._connection = None
                 self._joins.reset()
             link.connection.close_wakeup()
+
+    def _last_received(self) -> float:
+        return -math.inf if self._connection is None else self._connection.received
 
     def _request_backup(self, tag: bytes) -> None:
         request = self.requests.get(tag)
