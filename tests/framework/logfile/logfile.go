@@ -133,12 +133,21 @@ func TearTail(r *rand.Rand, dir string) (bool, error) {
 	if _, clean, err := ReadMark(dir); err != nil || s == nil || clean {
 		return false, err
 	}
+	// A torn batch can also be the first one of the next segment.
+	if slices.ContainsFunc(all[slices.Index(all, s)+1:], (*Segment).torn) {
+		return false, nil
+	}
 	last := s.Frames[len(s.Frames)-1]
 	torn := s.tornCopy(r, s.Frames[r.IntN(len(s.Frames))], last)
-	if last.End+len(torn) > len(s.data) || len(bytes.Trim(s.data[last.End:], "\x00")) > 0 {
+	if last.End+len(torn) > len(s.data) || s.torn() {
 		return false, nil
 	}
 	return true, Overwrite(s.Path, int64(last.End), torn)
+}
+
+// torn reports whether bytes follow the complete frames.
+func (s *Segment) torn() bool {
+	return len(bytes.Trim(s.data[min(s.Used(), len(s.data)):], "\x00")) > 0
 }
 
 // sectorBytes is the unit that a disk writes atomically.

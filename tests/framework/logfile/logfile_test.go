@@ -35,6 +35,18 @@ func TestTearTail(t *testing.T) {
 	}
 }
 
+func TestTearTailRespectsATornBatchInTheNextSegment(t *testing.T) {
+	longtest.SkipIfShort(t)
+	dir := killed(t, 0)
+	next := append(make([]byte, segmentHeader), "part of a batch"...)
+	if err := os.WriteFile(filepath.Join(dir, "log", "0000000000000002.wal"), next, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if torn, err := TearTail(rand.New(rand.NewPCG(1, 2)), dir); torn || err != nil {
+		t.Errorf("got %v, %v", torn, err)
+	}
+}
+
 // killed returns the data directory of a server that was killed before the end of a batch was
 // written.
 func killed(t *testing.T, missing int) string {
