@@ -149,6 +149,7 @@ func (a *ageing) rows(work func()) (rows uint64) {
 
 // costs returns the rows of each kind of work that must not depend on the past.
 func (a *ageing) costs() map[string]uint64 {
+	time.Sleep(2 * time.Minute) // The scans that follow the last deletions must not count for other work.
 	costs := map[string]uint64{"a failover": a.rows(a.moveLeaders)}
 	costs["a watched change"] = a.rows(a.watchChange)
 	time.Sleep(2 * time.Minute) // The work that follows the last writes has ended by then.
