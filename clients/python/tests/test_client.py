@@ -616,6 +616,40 @@ class Watches(unittest.TestCase):
         self.assertEqual(next(self.client.watch(self.name, since=since)).changes[0].text, "1")
         self.assertEqual(asyncio.run(first_change()).changes[0].text, "1")
 
+    def test_a_watch_wakes_the_multiplexer_without_its_mutex(self) -> None:
+        def wake(connection: ThreadConnection) -> None:
+            held.append(added.call_args.args[0]._mutex._is_owned())
+            original(connection)
+
+        original, held = ThreadConnection.wake, []
+        with (
+            mock.patch.object(Multiplexer, "add", autospec=True, side_effect=Multiplexer.add) as added,
+            mock.patch.object(ThreadConnection, "wake", wake),
+        ):
+            first = self.threads.submit(next, self.client.watch(self.name))
+            self.await_watches(1)
+            second = self.threads.submit(next, self.client.watch(self.name))
+            self.await_watches(2)
+            self.client.set(self.name, 1)
+            self.assertEqual(first.result(PATIENCE), second.result(PATIENCE))
+        self.assertEqual(set(held), {False})
+
+    def test_wakeups_and_replies_are_combined(self) -> None:
+        connection = ThreadConnection(Endpoint(redis.Redis, ADDR, {}), None, PATIENCE)
+        self.addCleanup(connection.close)
+        for _ in range(2):
+            run_blocking(connection.call([[b"PING"]], PATIENCE, []))
+        self.assertTrue(connection.open_wakeup())
+        for _ in range(2):
+            connection.wake()
+            connection.wake()
+            self.assertEqual(connection._wakeup[0].recv(10, socket.MSG_PEEK), b"\0")
+            self.assertEqual(run_blocking(connection.receive(PATIENCE)), [])
+        connection.send([[b"PING"]] * 3)
+        self.assertEqual(len(run_blocking(connection.receive(PATIENCE))), 3)
+        connection.close_wakeup()
+        connection.wake()
+
     def test_a_watch_polls_on_the_same_connection_without_spare_descriptors(self) -> None:
         since = self.client.timestamp()
         self.client.set(self.name, 1)

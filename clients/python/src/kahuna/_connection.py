@@ -7,6 +7,7 @@ import os
 import select
 import socket
 import ssl
+import threading
 import urllib.parse
 import weakref
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -343,6 +344,8 @@ class ThreadConnection:
         self._replies: list[Any] = []  # those of the last call
         self._output = bytearray()  # what send has queued and the socket has not accepted yet
         self._wakeup: tuple[socket.socket, ...] = ()  # receive waits for the first, and wake writes to the second
+        self._wakeup_mutex = threading.RLock()  # keeps wake from writing to a descriptor that is closed and reused
+        self._woken = False  # whether a byte for receive is on its way
         self._interrupted = False
         self._pid = os.getpid()
 
@@ -394,12 +397,16 @@ class ThreadConnection:
             return False
         for end in self._wakeup:
             end.setblocking(False)
+        self._woken = False
         return True
 
     def close_wakeup(self) -> None:
         _wakeable.discard(self)
-        for end in self._wakeup:
-            end.close()
+        if os.getpid() != self._pid:  # a fork can leave the mutex locked
+            self._wakeup_mutex = threading.RLock()
+        with self._wakeup_mutex:
+            for end in self._wakeup:
+                end.close()
 
     def send(self, commands: Commands) -> None:
         self._output += _pack(self._connection, commands)
@@ -408,16 +415,23 @@ class ThreadConnection:
         replies: list[Any] = []
         if self._output:
             self._write()
-        if self._read(replies):
+        self._read_all(replies)
+        if replies:
             return replies
         ready = _await_ready([self._socket, self._wakeup[0]], timeout, write=bool(self._output))
         self._check()
         if self._wakeup[0].fileno() in ready:
             self._wakeup[0].recv(_CHUNK_BYTES)
+        self._woken = False
         if _await_readable(self._socket, 0):  # another thread may ask while this one reads a large reply
             self.received = _clock.now()
-        self._read(replies)
+        self._read_all(replies)
         return replies
+
+    def _read_all(self, replies: list[Any]) -> None:
+        """Read the replies that have begun to arrive. The caller would otherwise send a small batch after each."""
+        while self._read(replies):
+            pass
 
     def _write(self) -> None:
         """Write as much as the socket accepts at once. A server that is sending a large reply may not read."""
@@ -432,9 +446,16 @@ class ThreadConnection:
             self._socket.settimeout(timeout)
 
     def wake(self) -> None:
-        if self._wakeup:
-            with contextlib.suppress(BlockingIOError):
-                self._wakeup[1].send(b"\0")
+        if self._woken or not self._wakeup or os.getpid() != self._pid:
+            return
+        try:
+            self._woken = True
+            with self._wakeup_mutex, contextlib.suppress(BlockingIOError):
+                if self._wakeup[1].fileno() >= 0:
+                    self._wakeup[1].send(b"\0")
+        except BaseException:  # a signal handler has raised it, perhaps before the write
+            self._woken = False
+            raise
 
     def closed_by_server(self) -> bool:
         return self._socket is not None and not self._unread and _await_readable(self._socket, 0)

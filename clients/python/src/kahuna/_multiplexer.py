@@ -104,7 +104,7 @@ class Multiplexer(Request):
         self._joins = JoinMonitor(pool, mutex, self._request_backup, self._last_received)
 
     def add(self, request: PageRequest) -> None:
-        """Begin a request. The caller holds the mutex."""
+        """Begin a request. The caller holds the mutex, and calls wake after releasing it."""
         request.tag = encode(next(self._tags))
         self.requests[request.tag] = request
         if self._connection is not None:
@@ -122,6 +122,7 @@ class Multiplexer(Request):
                 self._joins.interrupt()
             else:
                 self._announce(request.tag)
+        self.wake()
 
     def finish_by_backup(self, request: PageRequest, position: bytes, page: list[Any]) -> None:
         """End a request with the result of its backup, unless it has ended."""
@@ -162,7 +163,14 @@ class Multiplexer(Request):
     def _announce(self, tag: bytes) -> None:
         if self._connection is not None:
             self._unsent.append(tag)
-            self._connection.wake()
+
+    def wake(self) -> None:
+        """Make the thread or task send the announced tags.
+
+        Its system call releases the GIL. Under the mutex, all watches would then queue behind the computing threads.
+        """
+        if (connection := self._connection) is not None:
+            connection.wake()
 
     def _finish(self, tag: bytes, outcome: list[Any] | Exception) -> None:
         request = self.requests[tag]

@@ -154,6 +154,7 @@ class WatchingPool(Pool):
                     raise MustPollError
                 # This comes last, so that an exception of a signal handler leaves no multiplexer without a thread.
                 self._multiplexer = multiplexer
+            multiplexer.wake()
             while scope.error() is None and not await request.done.wait(math.inf):
                 pass
             if request.backup is not None:
