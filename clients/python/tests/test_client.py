@@ -606,6 +606,14 @@ class Watches(unittest.TestCase):
         wanted = {f"name={self.name}", f"kwatch={count}"}
         until(lambda: any(wanted <= set(line.split()) for line in operator("CLIENT", "LIST").decode().splitlines()))
 
+    def wakeable_connection(self) -> ThreadConnection:
+        connection = ThreadConnection(Endpoint(redis.Redis, ADDR, {}), None, PATIENCE)
+        self.addCleanup(connection.close)
+        for _ in range(2):
+            run_blocking(connection.call([[b"PING"]], PATIENCE, []))
+        self.assertTrue(connection.open_wakeup())
+        return connection
+
     def test_a_watch_is_the_first_user_of_a_connection(self) -> None:
         async def first_change() -> kahuna.Commit:
             async with kahuna.aio.Client(ADDR, timeout=PATIENCE) as client:
@@ -616,30 +624,74 @@ class Watches(unittest.TestCase):
         self.assertEqual(next(self.client.watch(self.name, since=since)).changes[0].text, "1")
         self.assertEqual(asyncio.run(first_change()).changes[0].text, "1")
 
-    def test_a_watch_wakes_the_multiplexer_without_its_mutex(self) -> None:
-        def wake(connection: ThreadConnection) -> None:
-            held.append(added.call_args.args[0]._mutex._is_owned())
-            original(connection)
-
-        original, held = ThreadConnection.wake, []
-        with (
-            mock.patch.object(Multiplexer, "add", autospec=True, side_effect=Multiplexer.add) as added,
-            mock.patch.object(ThreadConnection, "wake", wake),
-        ):
-            first = self.threads.submit(next, self.client.watch(self.name))
-            self.await_watches(1)
+    def test_a_watch_needs_no_mutex_to_begin_or_end_a_request(self) -> None:
+        first = self.threads.submit(next, self.client.watch(self.name))
+        self.await_watches(1)
+        pool = self.client._core._pool
+        multiplexer = pool._multiplexer
+        with pool._start_mutex, multiplexer._mutex:
             second = self.threads.submit(next, self.client.watch(self.name))
-            self.await_watches(2)
-            self.client.set(self.name, 1)
-            self.assertEqual(first.result(PATIENCE), second.result(PATIENCE))
-        self.assertEqual(set(held), {False})
+            until(lambda: len(multiplexer.pending()) == 2)
+            for tag in list(multiplexer._requests):
+                multiplexer._finish(tag, [[1, self.name.encode(), 1, b"first"]])
+            self.assertEqual(first.result(PATIENCE).changes[0].text, "first")
+        self.client.set(self.name, "second")
+        self.assertEqual(second.result(PATIENCE).changes[0].text, "second")
+
+    def test_a_watch_outlasts_a_multiplexer_that_stops_as_it_begins(self) -> None:
+        def stopping_add(multiplexer: Multiplexer, request) -> None:
+            if steps:
+                with multiplexer._mutex:
+                    for step in steps.pop():
+                        add(multiplexer, request) if step == "add" else multiplexer.stop()
+            else:
+                add(multiplexer, request)
+
+        add, steps = Multiplexer.add, [("add", "stop"), ("stop", "add")]
+        since = self.client.timestamp()
+        self.client.set(self.name, 1)
+        with (
+            mock.patch.object(Multiplexer, "add", stopping_add),
+            mock.patch.object(Multiplexer, "end", lambda _: None),  # it would stop once more
+        ):
+            commit = self.threads.submit(next, self.client.watch(self.name, since=since)).result(PATIENCE)
+        self.assertEqual((commit.changes[0].text, steps), ("1", []))
+
+    def test_a_connection_reads_nothing_after_the_last_reply(self) -> None:
+        connection = self.wakeable_connection()
+        connection.send([[b"PING"]])
+        connection._write()
+        until(connection.can_resume)
+        with mock.patch.object(connection, "_read", wraps=connection._read) as read:
+            self.assertEqual(len(run_blocking(connection.receive(PATIENCE))), 1)
+        read.assert_called_once()
+
+    def test_a_connection_notes_bytes_that_arrive(self) -> None:
+        connection = self.wakeable_connection()
+        connection.received = 0
+        connection.wake()
+        self.assertEqual((run_blocking(connection.receive(PATIENCE)), connection.received), ([], 0))
+        with mock.patch.object(connection, "_read", return_value=False):  # no reply is complete
+            connection.send([[b"PING"]])
+            run_blocking(connection.receive(PATIENCE))
+        self.assertGreater(connection.received, 0)
+
+    def test_an_interrupted_wakeup_does_not_suppress_the_next(self) -> None:
+        connection = self.wakeable_connection()
+        with mock.patch.object(socket.socket, "send", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, connection.wake)
+        connection.wake()
+        self.assertEqual(connection._wakeup[0].recv(10), b"\0")
+
+    def test_a_forked_child_does_not_use_the_wakeup(self) -> None:
+        connection = self.wakeable_connection()
+        with connection._wakeup_mutex, mock.patch("os.getpid", return_value=0):
+            self.threads.submit(connection.wake).result(PATIENCE)
+            self.assertRaises(BlockingIOError, connection._wakeup[0].recv, 10)
+            self.threads.submit(connection.close_wakeup).result(PATIENCE)
 
     def test_wakeups_and_replies_are_combined(self) -> None:
-        connection = ThreadConnection(Endpoint(redis.Redis, ADDR, {}), None, PATIENCE)
-        self.addCleanup(connection.close)
-        for _ in range(2):
-            run_blocking(connection.call([[b"PING"]], PATIENCE, []))
-        self.assertTrue(connection.open_wakeup())
+        connection = self.wakeable_connection()
         for _ in range(2):
             connection.wake()
             connection.wake()

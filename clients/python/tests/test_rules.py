@@ -1547,7 +1547,7 @@ class Watches(unittest.TestCase):
     async def test_the_wait_before_a_fork_is_limited(self, client: Client, server: Server) -> None:
         for ends_after, wait in ((-1, 0), (-0.001, 0.001), (0.099, 0.101), (1, 0.1)):
             with self.subTest(ends_after=ends_after):
-                multiplexer = Multiplexer(client._pool, threading.RLock())
+                multiplexer = Multiplexer(client._pool)
                 asyncio.get_running_loop().call_later(max(ends_after, 0), multiplexer.end)
                 await asyncio.sleep(max(-ends_after, 0))
                 began = time.monotonic()

@@ -410,8 +410,10 @@ class ThreadConnection:
 
     def send(self, commands: Commands) -> None:
         self._output += _pack(self._connection, commands)
+        self._unread += len(commands)
 
     async def receive(self, timeout: float) -> list[Any]:
+        assert self._socket is not None
         replies: list[Any] = []
         if self._output:
             self._write()
@@ -423,15 +425,18 @@ class ThreadConnection:
         if self._wakeup[0].fileno() in ready:
             self._wakeup[0].recv(_CHUNK_BYTES)
         self._woken = False
-        if _await_readable(self._socket, 0):  # another thread may ask while this one reads a large reply
+        if self._socket.fileno() in ready:  # another thread may ask while this one reads a large reply
             self.received = _clock.now()
         self._read_all(replies)
         return replies
 
     def _read_all(self, replies: list[Any]) -> None:
-        """Read the replies that have begun to arrive. The caller would otherwise send a small batch after each."""
-        while self._read(replies):
-            pass
+        """Read the replies that have begun to arrive. The caller would otherwise send a small batch after each.
+
+        It does not look for more after the last one, because each system call may have to wait for the GIL.
+        """
+        while self._unread and self._read(replies):
+            self._unread -= 1
 
     def _write(self) -> None:
         """Write as much as the socket accepts at once. A server that is sending a large reply may not read."""
@@ -495,19 +500,18 @@ def _await_readable(sock: Any, timeout: float) -> bool:
 
 
 def _await_ready(sockets: list[Any], timeout: float, *, write: bool) -> list[int]:
-    """Wait until a socket is readable or, with write, the first is writable. Return the descriptors that are."""
+    """Wait until a socket is readable or, with write, the first is writable. Return the readable descriptors."""
     descriptors = [sock.fileno() for sock in sockets]
     if descriptors[0] < 0:  # a signal handler has forked, and this is the child
         return descriptors
     if not hasattr(select, "poll"):
-        readable, writable, _ = select.select(descriptors, descriptors[:1] if write else [], [], timeout)
-        return readable + writable
+        return select.select(descriptors, descriptors[:1] if write else [], [], timeout)[0]
     poll = select.poll()  # select fails for descriptors above 1023
     for descriptor in descriptors:
         poll.register(descriptor, select.POLLIN)
     if write:
         poll.modify(descriptors[0], select.POLLIN | select.POLLOUT)
-    return [descriptor for descriptor, _ in poll.poll(timeout * 1000)]
+    return [descriptor for descriptor, events in poll.poll(timeout * 1000) if events != select.POLLOUT]
 
 
 def wake_waiter(waiter: "asyncio.Future[None]") -> None:

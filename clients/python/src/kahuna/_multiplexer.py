@@ -87,47 +87,67 @@ class Multiplexer(Request):
     then, the connection is closed, because the program may stop its event loop before they arrive.
     """
 
-    def __init__(self, pool: Pool, mutex: "threading.RLock") -> None:
+    def __init__(self, pool: Pool, fresh: bool = False) -> None:
         super().__init__(pool, Lifetime(pool.runtime, pool.lifetime))
+        self.fresh = fresh
         self._slack = WATCH_SLACK
         self._in_flight: collections.deque[bytes | None] = collections.deque()  # the tags; None is a READ
         self._batches = 0  # in flight
         self._ended = pool.runtime.event()  # set as the last step of the thread or task
         self._ended_at = -math.inf
-        self._mutex = mutex  # guards the fields below and the cursors of the requests
-        self.poll_until = -math.inf
-        self.requests: dict[bytes, PageRequest] = {}
         self._tags = itertools.count(1)
+        self._incoming: dict[bytes, PageRequest] = {}  # not yet admitted; only a removal needs the mutex
+        self._mutex = threading.RLock()  # guards the fields below and the cursors of the admitted requests
+        self.poll_until = -math.inf
+        self._requests: dict[bytes, PageRequest] = {}  # admitted
         # The tags to add if they have a request, and otherwise to cancel.
         self._unsent: collections.deque[bytes] = collections.deque()
         self._connection: Connection | None = None
-        self._joins = JoinMonitor(pool, mutex, self._request_backup, self._last_received)
+        self._joins = JoinMonitor(pool, self._mutex, self._request_backup, self._last_received)
 
     def add(self, request: PageRequest) -> None:
-        """Begin a request. The caller holds the mutex, and calls wake after releasing it."""
+        """Begin a request. It ends with an empty page if the multiplexer stops before admitting it.
+
+        This avoids the mutex. A thread that has waited for a mutex holds it while it waits for the GIL, so each page
+        of each watch would wait its turn behind the threads that compute.
+        """
         request.tag = encode(next(self._tags))
-        self.requests[request.tag] = request
-        if self._connection is not None:
-            self._joins.add(request.tag, request.cursor.joins)
-            request.cursor.joins = False
-        self._announce(request.tag)
+        self._incoming[request.tag] = request
+        if self.scope.error() is not None:  # stop may have missed the request
+            request.done.set()
+        self._wake()
+
+    def _admit(self) -> None:
+        """Take over the incoming requests. The caller is the multiplexer's thread or task, and holds the mutex."""
+        for tag, request in self._incoming.copy().items():
+            self._requests[tag] = request  # it comes first, because cancel looks for the tag without the mutex
+            del self._incoming[tag]
+            if self._connection is not None:
+                self._joins.add(tag, request.cursor.joins)
+                request.cursor.joins = False
+            self._announce(tag)
+
+    def pending(self) -> list[PageRequest]:
+        """Return the requests that have not ended. It needs no mutex."""
+        return list((self._incoming.copy() | self._requests.copy()).values())
 
     def cancel(self, request: PageRequest) -> None:
         """End a request, unless it has ended."""
-        if self.scope.inherited or request.tag not in self.requests:  # a fork can leave the mutex locked
+        pending = request.tag in self._incoming or request.tag in self._requests
+        if self.scope.inherited or not pending:  # a fork can leave the mutex locked
             return
         with self._mutex:
-            self.requests.pop(request.tag, None)
+            self._incoming.pop(request.tag, None)
+            if self._requests.pop(request.tag, None) is not None:
+                self._announce(request.tag)
             if self._stop_if_idle():
                 self._joins.interrupt()
-            else:
-                self._announce(request.tag)
-        self.wake()
+        self._wake()
 
     def finish_by_backup(self, request: PageRequest, position: bytes, page: list[Any]) -> None:
         """End a request with the result of its backup, unless it has ended."""
         with self._mutex:
-            if request.tag in self.requests:
+            if request.tag in self._requests:
                 request.cursor.position = position
                 request.cursor.reached = True
                 request.outcome = page
@@ -141,6 +161,8 @@ class Multiplexer(Request):
         with self._mutex:
             self.scope.end(error)
             self._finish_all(error)
+            for request in self.pending():
+                request.done.set()
 
     def end(self) -> None:
         """Stop, and report that serve has returned."""
@@ -156,7 +178,7 @@ class Multiplexer(Request):
     def _stop_if_idle(self) -> bool:
         """Stop if no request is left, and return whether the scope has ended."""
         with self._mutex:
-            if not self.requests:
+            if not (self._requests or self._incoming):
                 self.stop()
             return self.scope.error() is not None
 
@@ -164,24 +186,21 @@ class Multiplexer(Request):
         if self._connection is not None:
             self._unsent.append(tag)
 
-    def wake(self) -> None:
-        """Make the thread or task send the announced tags.
-
-        Its system call releases the GIL. Under the mutex, all watches would then queue behind the computing threads.
-        """
+    def _wake(self) -> None:
+        """Make the thread or task send what is due. This releases the GIL, so it belongs outside the mutex."""
         if (connection := self._connection) is not None:
             connection.wake()
 
     def _finish(self, tag: bytes, outcome: list[Any] | Exception) -> None:
-        request = self.requests[tag]
+        request = self._requests[tag]
         request.outcome = outcome  # it comes first, because cancel looks for the tag without the mutex
-        del self.requests[tag]
+        del self._requests[tag]
         request.end_backup()
         request.done.set()
 
     def _finish_all(self, error: Exception) -> None:
         with self._mutex:
-            for tag in list(self.requests):
+            for tag in list(self._requests):
                 self._finish(tag, error)
 
     async def serve(self) -> None:
@@ -189,6 +208,11 @@ class Multiplexer(Request):
         try:
             await self._serve_with_failover()
         except Exception as error:
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        with self._mutex:
+            self._admit()
             self._finish_all(error)
 
     async def _serve_with_failover(self) -> None:
@@ -198,7 +222,7 @@ class Multiplexer(Request):
             self._began = _clock.now()
             (reply,) = await self.attempt([_OPEN], Effect.READ, self._connect_timeout())
             if self.poll_until > -math.inf:  # the pool has the link again, so the first poll needs no other
-                self._finish_all(MustPollError())
+                self._fail(MustPollError())
             if not isinstance(reply, KahunaError):
                 continue
             if not is_transient(reply):
@@ -215,22 +239,21 @@ class Multiplexer(Request):
 
     def _connect_timeout(self) -> float:
         """Return the time to get a working link. A watch without a position has the bounds of an ordinary read."""
-        with self._mutex:
-            deadlines = [r.cursor.deadline for r in self.requests.values() if r.cursor.position is None]
+        deadlines = [r.cursor.deadline for r in self.pending() if r.cursor.position is None]
         left = min(deadlines, default=math.inf) - _clock.now()
         return min(max(left, CALL_TIMEOUT / 2), CALL_TIMEOUT)
 
     def _time_left(self) -> float:
         """Return the time until the first deadline of a watch that has not started."""
-        with self._mutex:
-            return min((r.cursor.deadline for r in self.requests.values()), default=math.inf) - _clock.now()
+        return min((r.cursor.deadline for r in self.pending()), default=math.inf) - _clock.now()
 
     def _expire(self, failure: KahunaError) -> None:
         """End the requests whose deadline has passed, after a failed attempt."""
         refused = self.reached and not self.dispatched
         replied = max(server.replied for server in self.pool.servers)
         with self._mutex:
-            for tag, request in list(self.requests.items()):
+            self._admit()
+            for tag, request in list(self._requests.items()):
                 cursor = request.cursor
                 cursor.reached = cursor.reached or refused or replied > cursor.began
                 if _clock.now() >= cursor.deadline:
@@ -250,7 +273,7 @@ class Multiplexer(Request):
         else:
             with self._mutex:
                 self.poll_until = _clock.now() + _POLL_TIME
-                for request in self.requests.values():
+                for request in self.pending():
                     request.cursor.reached = True
         replies.append(None)
 
@@ -267,11 +290,12 @@ class Multiplexer(Request):
         self._in_flight.clear()
         self._batches = 0
         with self._mutex:
+            self._admit()
             self._connection = link.connection
-            self._unsent = collections.deque(self.requests)
+            self._unsent = collections.deque(self._requests)
             # The reply to OPEN has checked the link. For a single request, it is the link of an ordinary one.
-            needs_check = not opened and len(self.requests) > 1
-            for tag, request in self.requests.items():
+            needs_check = not opened and len(self._requests) > 1
+            for tag, request in self._requests.items():
                 self._joins.add(tag, needs_check and request.cursor.joins)
                 request.cursor.joins = False
         try:
@@ -279,8 +303,9 @@ class Multiplexer(Request):
                 replies = await self._await_replies(link.connection)
                 self.pool.replied(self.pool.servers[self.index], link)
                 with self._mutex:
+                    self._admit()
                     self._apply(replies)
-                    if not (self.requests or self._in_flight or self._unsent):
+                    if not (self._requests or self._in_flight or self._unsent):
                         return
                     self._stop_if_idle()
         finally:
@@ -293,7 +318,7 @@ class Multiplexer(Request):
         return -math.inf if self._connection is None else self._connection.received
 
     def _request_backup(self, tag: bytes) -> None:
-        request = self.requests.get(tag)
+        request = self._requests.get(tag)
         if request is not None and request.cursor.position is not None:  # two requests could choose different presents
             request.backup = Lifetime(self.pool.runtime, request.scope)
             request.done.set()
@@ -322,6 +347,7 @@ class Multiplexer(Request):
     def _next_batch(self) -> Commands:
         """Return the commands that are due, if any, and count them as in flight."""
         with self._mutex:
+            self._admit()
             due = bool(self._unsent) or self._batches == 0
             if not due or self._batches == _BATCHES_MAX:
                 return []
@@ -331,9 +357,9 @@ class Multiplexer(Request):
             return [*map(self._command, tags), [b"KWATCH", b"READ", encode(millis(on_grid(SLICE)))]]
 
     def _command(self, tag: bytes) -> list[bytes]:
-        if tag not in self.requests:
+        if tag not in self._requests:
             return [b"KWATCH", b"CANCEL", tag]
-        cursor = self.requests[tag].cursor
+        cursor = self._requests[tag].cursor
         since = [] if cursor.position is None else [b"SINCE", cursor.position]
         return [b"KWATCH", b"ADD", tag, *cursor.query, *since]
 
@@ -342,9 +368,9 @@ class Multiplexer(Request):
         transient = None
         for reply in replies:
             for tag, position, page, error in self._events(reply):
-                if tag not in self.requests:
+                if tag not in self._requests:
                     continue
-                cursor = self.requests[tag].cursor
+                cursor = self._requests[tag].cursor
                 cursor.reached = True
                 if error is None:
                     cursor.position = encode(position)
@@ -357,7 +383,7 @@ class Multiplexer(Request):
                     self._finish(tag, failure)
                     if is_transient(failure):
                         transient = error
-        if transient is not None and (self._settled() or not self.requests):
+        if transient is not None and (self._settled() or not self._requests):
             raise transient
 
     def _events(self, reply: Any) -> list[tuple[bytes, int, list[Any], ReplyError | None]]:

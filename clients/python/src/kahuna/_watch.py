@@ -96,7 +96,7 @@ class WatchingPool(Pool):
 
     def _reset_tasks(self) -> None:
         self._multiplexer: Multiplexer | None = None  # the last one that was started
-        self._watch_mutex = threading.RLock()  # guards that field, and is the mutex of each multiplexer
+        self._start_mutex = threading.RLock()  # guards its replacement
         self._start: _Start | None = None  # the last one
         self._awaiting: set[Hashable] = set()  # the threads or tasks in await_page
 
@@ -105,14 +105,14 @@ class WatchingPool(Pool):
         last = self._multiplexer
         if last is None or last.scope.inherited or not isinstance(self.runtime, ThreadRuntime):
             return
-        if not last.requests:
+        if not last.pending():
             run_blocking(last.join(_FORK_WAIT_TIME))
 
     def after_fork(self) -> None:
         inherited = self._multiplexer
         super().after_fork()
         if inherited is not None:
-            for request in inherited.requests.values():
+            for request in inherited.pending():
                 request.done.set()
 
     async def find_present(self, scope: Lifetime) -> bytes | None:
@@ -146,15 +146,13 @@ class WatchingPool(Pool):
         multiplexer = None
         unwatch = scope.on_end(lambda _: request.done.set())
         try:
-            with self._watch_mutex:
-                multiplexer = self._choose_multiplexer(fresh)
+            if (multiplexer := self._running_multiplexer()) is not None:
                 multiplexer.add(request)
-                running = multiplexer is self._multiplexer
-                if not running and not self.runtime.spawn_atomically(multiplexer.serve, multiplexer.end):
-                    raise MustPollError
-                # This comes last, so that an exception of a signal handler leaves no multiplexer without a thread.
-                self._multiplexer = multiplexer
-            multiplexer.wake()
+            else:
+                with self._start_mutex:
+                    multiplexer = self._running_multiplexer() or Multiplexer(self, fresh)
+                    multiplexer.add(request)
+                    self._ensure_started(multiplexer)
             while scope.error() is None and not await request.done.wait(math.inf):
                 pass
             if request.backup is not None:
@@ -183,17 +181,22 @@ class WatchingPool(Pool):
         """Report whether a login calls the program, which may need the thread, context or locks of a watch."""
         return any(server.endpoint.has_login_callback for server in self.servers)
 
-    def _choose_multiplexer(self, fresh: bool) -> Multiplexer:
+    def _running_multiplexer(self) -> Multiplexer | None:
+        """Return the multiplexer that takes requests, if there is one. Raise MustPollError if none may."""
         if self._has_login_callback():
             raise MustPollError
         last = self._multiplexer
         if last is not None and _clock.now() < last.poll_until:
             raise MustPollError
-        if last is not None and last.scope.error() is None:
-            return last
-        multiplexer = Multiplexer(self, self._watch_mutex)
-        multiplexer.fresh = fresh
-        return multiplexer
+        return last if last is not None and last.scope.error() is None else None
+
+    def _ensure_started(self, multiplexer: Multiplexer) -> None:
+        if multiplexer is self._multiplexer:
+            return
+        if not self.runtime.spawn_atomically(multiplexer.serve, multiplexer.end):
+            raise MustPollError
+        # This comes last, so that an exception of a signal handler leaves no multiplexer without a thread.
+        self._multiplexer = multiplexer
 
 
 class Watch:
