@@ -234,24 +234,29 @@ func TestSlowLinkCausesNoBackup(t *testing.T) {
 
 func TestWatchesThatBeginTogetherGetABackupUnlessOpenHasChecked(t *testing.T) {
 	for _, c := range []struct {
-		tags   []string
-		opened bool
-		want   bool
-	}{{[]string{"1", "2"}, false, true}, {[]string{"1", "2"}, true, false}, {[]string{"1"}, false, false}} {
+		watches      int
+		opened, want bool
+	}{{2, false, true}, {2, true, false}, {1, false, false}} {
 		withFeedServers(t, func(f *feedServers) {
+			if !c.opened { // This leaves an idle connection with a watch set.
+				_, read := f.first()
+				read.event(1, 20, oneChange, noError)
+			}
 			m := f.pool.watches
 			m.mu.Lock()
-			for _, tag := range c.tags {
-				m.requests[tag] = &pageRequest{ctx: f.t.Context(), cursor: &feedCursor{joins: true}, stalled: make(chan struct{})}
-			}
-			m.joins.start(m.requests, c.opened)
-			stalled := m.requests["1"].stalled
+			m.running = true // so that all watches wait for the connection
 			m.mu.Unlock()
+			for range c.watches {
+				f.watch(f.t.Context(), "y", 10)
+			}
+			go m.run()
+			if c.opened {
+				f.want("a KWATCH OPEN").reply("+OK")
+			}
+			time.Sleep(2 * joinTime)
 			got := false
-			select {
-			case <-stalled:
-				got = true
-			case <-time.After(2 * joinTime):
+			for len(f.calls) > 0 {
+				got = strings.Contains((<-f.calls).line, "KCHANGES") || got
 			}
 			if got != c.want {
 				f.t.Errorf("%+v: the backup is %v", c, got)
