@@ -14,10 +14,6 @@ import (
 // headStartMax is how long chooseServer waits for the first address before it also asks the others.
 const headStartMax = time.Second
 
-// roundTripMax is how much of an answered HELLO does not count against --timeout. A timeout that suffices for the request
-// alone thus suffices on a distant link too.
-const roundTripMax = time.Second
-
 // lookupMax is short, because the client looks the name up again if withNodeAddresses finds no list of nodes.
 const lookupMax = 100 * time.Millisecond
 
@@ -83,6 +79,8 @@ func withNodeAddresses(ctx context.Context, o client.Options, lookup func(contex
 //
 // The choice only changes the order of the addresses. If no server qualifies, the request is still sent, because its
 // own partition may have a leader. The only error is a failed login.
+//
+// The answered HELLO does not count against --timeout, so a timeout that suffices for the request alone suffices on any link.
 func (c *session) chooseServer() error {
 	if len(c.options.Addrs) == 1 {
 		return nil
@@ -91,7 +89,7 @@ func (c *session) chooseServer() error {
 	best := bestCandidate(c.ctx, c.options, c.timeout)
 	c.timeout -= time.Since(began)
 	if best.state != stateUnknown {
-		c.timeout += min(best.took, roundTripMax)
+		c.timeout += best.took
 		c.client, c.greeted = best.client, best.state == stateServing
 		c.options = startingAt(c.options, slices.Index(c.options.Addrs, best.client.Addr()))
 	}

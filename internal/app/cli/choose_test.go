@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"flag"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -177,24 +178,38 @@ func TestWriteChoosesItsServer(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfOneRoundTripSufficesForAWrite(t *testing.T) {
+func TestTimeoutOfTheWriteAloneSuffices(t *testing.T) {
+	test := func(t *testing.T, o client.Options, roundTrip time.Duration) {
+		node := stubNode{info: infoOK, reply: ":1", roundTrip: roundTrip}
+		defer time.Sleep(time.Hour) // The nodes end.
+		o.Dial = func(context.Context, string, string) (net.Conn, error) {
+			time.Sleep(roundTrip)
+			ours, theirs := net.Pipe()
+			go node.serve(theirs, func(bool) {})
+			return ours, nil
+		}
+		plain := client.New(o)
+		defer plain.Close()
+		began := time.Now()
+		if _, err := plain.Do(t.Context(), "SEQNEXT", "s"); err != nil {
+			t.Fatal(err)
+		}
+		alone := time.Since(began)
+
+		c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: alone + time.Millisecond}
+		defer c.close()
+		began = time.Now()
+		if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != alone+roundTrip {
+			t.Errorf("the write returned %v after %v, want success after %v", err, time.Since(began), alone+roundTrip)
+		}
+	}
 	for _, addrs := range [][]string{{"a"}, {"a", "b", "c"}} {
-		synctest.Test(t, func(t *testing.T) {
-			node := stubNode{info: infoOK, reply: ":1", roundTrip: 300 * time.Millisecond}
-			var serving sync.WaitGroup
-			defer serving.Wait()
-			o := client.Options{Addrs: addrs, Dial: func(context.Context, string, string) (net.Conn, error) {
-				ours, theirs := net.Pipe()
-				serving.Go(func() { node.serve(theirs, func(bool) {}) })
-				return ours, nil
-			}}
-			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: 310 * time.Millisecond}
-			defer c.close()
-			began := time.Now()
-			if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != 2*node.roundTrip {
-				t.Errorf("with %v, the write returned %v after %v", addrs, err, time.Since(began))
-			}
-		})
+		// The dial timeout includes the login, so a client with a password must be nearer.
+		for password, roundTrip := range map[string]time.Duration{"": 1900 * time.Millisecond, "secret": 900 * time.Millisecond} {
+			t.Run(fmt.Sprint(addrs, password), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { test(t, client.Options{Addrs: addrs, Password: password}, roundTrip) })
+			})
+		}
 	}
 }
 

@@ -92,7 +92,7 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 			return err
 		}
 		deadline, _ := ctx.Deadline()
-		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(min(time.Since(began), roundTripMax)))
+		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(time.Since(began))) // HELLO does not count; see chooseServer.
 		defer cancel()
 		reply, err = c.client.Do(ctx, args...)
 		if client.Uncertain(err) {
