@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -23,7 +24,7 @@ type serverState int
 
 const (
 	stateUnknown     serverState = iota // has not replied
-	stateRefused                        // has refused the login, but is not the only server that was asked
+	stateRefused                        // has refused the client, but is not the only server that was asked
 	stateLeaderless                     // knows no leader of some partition, as when it is cut off
 	stateUndisclosed                    // has refused the command, or is older than 1.8.0
 	stateServing                        // knows a leader of every partition
@@ -35,7 +36,7 @@ func (s serverState) mayServe() bool { return s >= stateUndisclosed }
 type candidate struct {
 	client *client.Client
 	state  serverState
-	// refusal is the reply to a failed login.
+	// refusal is the reply to a failed login, or the reply that demands one.
 	refusal error
 	// took is the time until the reply.
 	took time.Duration
@@ -78,7 +79,7 @@ func withNodeAddresses(ctx context.Context, o client.Options, lookup func(contex
 // that, because it cannot leave a server that has not replied. So does a request that may take long.
 //
 // The choice only changes the order of the addresses. If no server qualifies, the request is still sent, because its
-// own partition may have a leader. The only error is a failed login.
+// own partition may have a leader. The only error is a failed or missing login.
 //
 // The answered HELLO does not count against --timeout, so a timeout that suffices for the request alone suffices on any link.
 func (c *session) chooseServer() error {
@@ -97,8 +98,8 @@ func (c *session) chooseServer() error {
 }
 
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
-// candidate, so a distant client loses no time. If no server has replied after half of timeout, it keeps asking all on new
-// connections.
+// candidate, so a distant client loses no time. If no server has admitted the client after half of timeout, it keeps asking
+// all on new connections.
 func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration) (best candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +114,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	headStart := min(timeout/4, headStartMax)
 	firstIsLate, expired := time.After(headStart), time.After(timeout)
 	allAreLate := time.After(timeout / 2)
-	var othersAreLate <-chan time.Time // nil until a server has replied
+	var othersAreLate <-chan time.Time // nil until a server has admitted the client
 	for pending := len(o.Addrs); pending > 0 && !best.state.mayServe(); {
 		select {
 		case next := <-candidates:
@@ -123,6 +124,8 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 			}
 			if next.state > best.state {
 				best, next = next, best
+			}
+			if othersAreLate == nil && best.state > stateRefused {
 				othersAreLate = time.After(headStart)
 			}
 			if next.client != nil {
@@ -134,7 +137,7 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 		case <-firstIsLate:
 			askUpTo(len(o.Addrs))
 		case <-allAreLate:
-			if best.state != stateUnknown {
+			if best.state > stateRefused {
 				return best
 			}
 			pending += len(o.Addrs)
@@ -162,9 +165,11 @@ func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate)
 	case err != nil:
 		c.state, c.refusal = stateUndisclosed, err
 	case client.Unchanged(replies[0].Err()):
+	case demandsLogin(replies[0].Err()):
+		c.state, c.refusal = stateUndisclosed, replies[0].Err()
 	case replies[0].Err() != nil:
 		c.state = stateUndisclosed
-		c.client.Close() // The server may have rejected the connection, as in protected mode.
+		c.client.Close() // The server may have rejected the connection.
 	case replies[0].Field("cluster-state") == nil:
 		c.state = stateUndisclosed
 	case replies[0].Field("cluster-state").Text == "ok":
@@ -177,6 +182,12 @@ func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate)
 	case <-ctx.Done():
 		c.client.Close()
 	}
+}
+
+// demandsLogin reports whether err comes from a server that has a password, or from one in protected mode.
+func demandsLogin(err error) bool {
+	server, ok := errors.AsType[*client.ServerError](err)
+	return ok && (server.Prefix() == "NOAUTH" || server.Prefix() == "DENIED")
 }
 
 // startingAt returns o with its addresses rotated, so that the one with an index comes first.

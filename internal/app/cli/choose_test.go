@@ -31,6 +31,7 @@ type stubNode struct {
 	info      string        // the reply to HELLO with REPLYTIME
 	reply     string        // the reply to a write; if it is empty, the node closes the connection
 	roundTrip time.Duration // delays every reply
+	infoTime  time.Duration // also delays the reply to HELLO with REPLYTIME
 	writeTime time.Duration // also delays the reply to a write
 }
 
@@ -61,7 +62,7 @@ func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
 		case "HELLO":
 			greeted = true
 			if len(request.Parts) == 3 {
-				reply = n.info
+				reply, delay = n.info, delay+n.infoTime
 			}
 		case "PING":
 			reply = "+PONG"
@@ -110,6 +111,9 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		distant    = stubNode{info: infoOK, reply: ":1", roundTrip: 1500 * time.Millisecond}
 		hangs      = stubNode{info: infoOK, reply: ":1", writeTime: time.Minute}
 		crashes    = stubNode{info: infoOK}
+		guarded    = stubNode{info: "-NOAUTH log in", reply: "-NOAUTH log in"}
+		protected  = stubNode{info: "-DENIED protected mode", reply: "-DENIED protected mode"}
+		pausing    = stubNode{info: infoOK, reply: ":1", infoTime: 8 * s}
 	)
 	for name, x := range map[string]struct {
 		nodes      []stubNode // at the addresses a, b and c
@@ -136,6 +140,10 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		"slow disks":                 {nodes: []stubNode{slowDisk, slowDisk}, writtenTo: "a", within: 10 * s},
 		"distant client":             {nodes: []stubNode{distant, distant}, writtenTo: "a", within: 6 * s},
 		"distant client, rotation":   {nodes: []stubNode{{info: infoOK, reply: ":1", roundTrip: 700 * time.Millisecond}, {rotated: true}}, writtenTo: "a", within: 3 * s},
+		"late, others refuse":        {nodes: []stubNode{pausing, guarded, protected}, writtenTo: "a", within: 8 * s},
+		"election, others refuse":    {nodes: []stubNode{partlyLed, guarded, protected}, writtenTo: "a"},
+		"first refuses":              {nodes: []stubNode{guarded, healthy}, code: exit.NoPermission},
+		"frozen, other refuses":      {nodes: []stubNode{frozen, guarded}, code: exit.NoPermission, within: 10 * s},
 		"slow handshake":             {nodes: []stubNode{distant, distant}, timeout: 4 * s, writtenTo: "a", within: 5 * s},
 		"one address":                {nodes: []stubNode{cutOff}, code: exit.Unavailable, writtenTo: "a", within: requestTimeout},
 		"timeout covers the choice":  {nodes: []stubNode{frozen, hangs}, code: exit.Uncertain, writtenTo: "b", within: 10 * s},
