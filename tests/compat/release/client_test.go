@@ -195,3 +195,6 @@ var _ interface {
 	Context() context.Context
 	AssertHeld(context.Context, string, int64) error
 } = (*client.Tx)(nil)
+
+// What release 1.8.0 added.
+var _ = client.Options{Spread: true, LibraryName: ""}

@@ -13,7 +13,8 @@
 //	                from 1.4.0, it also has an adopted lease, a hand-over to a lease, a user's limit and leader zones;
 //	                from 1.5.0, it also has a lock's barrier, a grant and a release with HOLDER, and a setting that backups keep;
 //	                from 1.6.0, it also has a fenced commit, a prewrite that has conflicted, and the Sentinel's master;
-//	                from 1.7.0, it also has transactions with LOCKASSERT
+//	                from 1.7.0, it also has transactions with LOCKASSERT;
+//	                from 1.8.0, both directories also have the stamps that tie the log to the store
 //	backups.tgz     a full and an incremental backup of the same data
 //
 // To add a case, add a command to commands.txt or stored.txt of the last release and record again.
@@ -21,8 +22,9 @@
 //
 //	go test ./tests/compat/release -record /path/to/released/kahuna
 //
-// From 1.6.0, each release also has a Raft log in internal/state/fsm/testdata, with the results and the state
-// digest of every entry. TestReplayOfReleasedLogs in that package requires the same of the current build.
+// From 1.6.0, each release that introduces a cluster version also has a Raft log in internal/state/fsm/testdata,
+// with the results and the state digest of every entry. TestReplayOfReleasedLogs in that package requires the same
+// of the current build. A release that keeps the cluster version applies entries by the same rules, and needs no log.
 // Record the log in an export of the release's commit, from the root of the repository:
 //
 //	src=$(mktemp -d)

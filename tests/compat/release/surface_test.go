@@ -1,6 +1,7 @@
 package release
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -14,7 +15,7 @@ import (
 // build may have more.
 func TestSurface(t *testing.T) {
 	s := start(t, t.TempDir())
-	facts := slices.Concat(flagFacts(t), shellFacts(t, s), commandFacts(s), fieldFacts(s), httpFacts(t, s))
+	facts := slices.Concat(flagFacts(t), shellFacts(t, s), commandFacts(s), fieldFacts(s), statusFacts(t, s), httpFacts(t, s))
 	slices.Sort(facts)
 	facts = slices.Compact(facts)
 	eachRelease(t, func(t *testing.T, recorded string) {
@@ -55,6 +56,7 @@ func flagFacts(t *testing.T) (facts []string) {
 	for _, command := range []string{
 		"server", "lock", "ping", "restore", "demo", "kv get", "kv set", "kv del", "kv watch",
 		"seq next", "seq get", "seq create", "kv list", "locks", "lease", "status", "backup", "backup verify", "recover", "import", "rollout", "seq alter",
+		"cli",
 	} {
 		_, help := run(t, append(strings.Fields(command), "--help")...)
 		for _, m := range flags.FindAllStringSubmatch(help, -1) {
@@ -81,6 +83,8 @@ func shellFacts(t *testing.T, s *server) (facts []string) {
 		"kv get k --user unknown --password x ADDR", "kv get", "nonsense", "server --partitions 0",
 		"kv set dir/a 1 ADDR", "kv list dir/ ADDR", "kv list dir/ --json ADDR", "kv get dir/a --db 1 ADDR", "locks absent ADDR",
 		"lease --key a=b ADDR -- true", "lease --key a=b ADDR -- false", "backup verify /nonexistent", "import",
+		"kv set old/a 1 ADDR", "kv del --prefix old/ ADDR", "kv del --prefix absent/ ADDR",
+		"seq create padded --start 010 ADDR", "seq next padded ADDR", "lock free --spread ADDR -- true", "lease --key a=b --spread ADDR -- true",
 	} {
 		code, out := run(t, strings.Fields(strings.ReplaceAll(line, "ADDR", "--addr "+s.Listen))...)
 		facts = append(facts, fmt.Sprintf("shell %s: exit %d, %q", line, code, timestamps.ReplaceAllString(out, "T")))
@@ -123,13 +127,35 @@ func fieldFacts(s *server) (facts []string) {
 			}
 		}
 	}
-	for _, command := range []string{"CONFIG GET *", "HELLO", "NODE INFO n1", "PARTITION INFO 1", "NODE LIST", "PARTITION LIST", "BACKUP STATUS"} {
+	for _, command := range []string{"CONFIG GET *", "HELLO", "HELLO 2 REPLYTIME", "NODE INFO n1", "PARTITION INFO 1", "NODE LIST", "PARTITION LIST", "BACKUP STATUS"} {
 		r := s.must(command)
 		if strings.HasSuffix(command, "LIST") {
 			r = r.Parts[0]
 		}
 		for pair := range slices.Chunk(r.Parts, 2) {
 			facts = append(facts, "field "+command+" "+pair[0].Text)
+		}
+	}
+	s.must("KWATCH OPEN") // Only a connection with a watch set has the field kwatch.
+	for field := range strings.FieldsSeq(s.must("CLIENT INFO").Text) {
+		name, _, _ := strings.Cut(field, "=")
+		facts = append(facts, "field CLIENT INFO "+name)
+	}
+	return facts
+}
+
+// statusFacts records the fields of a node in the JSON of kahuna status.
+func statusFacts(t *testing.T, s *server) (facts []string) {
+	_, out := run(t, "status", "--json", "--addr", s.Listen)
+	var report struct{ Nodes []map[string]any }
+	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Nodes) != 1 {
+		t.Fatalf("status printed %q, want a report with one node: %v", out, err)
+	}
+	// The report has these fields only on some machines, or at some times.
+	optional := []string{"clock_offset_ms", "mappings", "mappings_max", "slow_disk", "stalled", "sync_ms"}
+	for name := range report.Nodes[0] {
+		if !slices.Contains(optional, name) {
+			facts = append(facts, "field status node "+name)
 		}
 	}
 	return facts
