@@ -14,7 +14,7 @@ import (
 )
 
 // previousCommit is the commit of the release from which a rolling upgrade must work.
-const previousCommit = "13ba4031"
+const previousCommit = "fc2b3c67"
 
 func maintenance() []impairment {
 	return []impairment{

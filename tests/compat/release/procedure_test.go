@@ -30,8 +30,11 @@ func TestUpgradeProcedure(t *testing.T) {
 			"/etc/kahuna/kahuna.toml", settings, "sudo kahuna", "kahuna", "--wait", "--wait --interval 300ms",
 		}
 		sh.Run(steps[0])
-		if out, err := sh.Try(steps[1]); err == nil {
-			t.Errorf("the last step succeeds while the old release runs: %s", out)
+		// The last step checks the release's number, which this build shares until the next release begins.
+		if version.Number != previous {
+			if out, err := sh.Try(steps[1]); err == nil {
+				t.Errorf("the last step succeeds while the old release runs: %s", out)
+			}
 		}
 		m.spawn(installed)
 		sh.Run(steps[1])
