@@ -3,7 +3,6 @@ package commands
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 
 	"kahuna/commands/command"
@@ -59,24 +58,6 @@ func assertionError(ops []op.Op, results []op.Result) error {
 		}
 	}
 	return nil
-}
-
-// mayAssertBeforeV8 reports whether a command is a script that may call LOCKASSERT too early. It must not be shipped: a
-// node of release 1.6.0 does not know the command, and would keep the script's writes.
-func (h *Handler) mayAssertBeforeV8(l *commandLine) bool {
-	if !strings.HasPrefix(l.row.Name, "eval") || h.Backend.ClusterVersion() >= op.V8 {
-		return false
-	}
-	body := string(l.args[1])
-	if strings.HasPrefix(l.row.Name, "evalsha") {
-		s := h.scripts.Get(strings.ToLower(body))
-		if s == nil {
-			return true
-		}
-		body = s.Body
-	}
-	isName := func(arg []byte) bool { return command.EqualFold(arg, assertCommand) }
-	return strings.Contains(strings.ToUpper(body), assertCommand) || slices.ContainsFunc(l.args, isName)
 }
 
 // Failed aborts the script if the command is an assertion.

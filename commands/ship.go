@@ -95,7 +95,7 @@ func (s *Session) encodeShipment(proto int, multi bool, lines ...commandLine) []
 	b := codec.AppendBool(append(make([]byte, 0, 256), byte(proto)), multi)
 	b = codec.AppendBytes(codec.AppendBytes(b, user.Name()), rulesOf(user))
 	for _, l := range lines {
-		if l.row == nil || !l.row.RunsAnywhere() || s.h.mayAssertBeforeV8(&l) {
+		if l.row == nil || !l.row.RunsAnywhere() {
 			return nil
 		}
 		b = codec.AppendUint(b, uint64(l.db), uint64(len(l.args)))

@@ -40,7 +40,7 @@ func lockRows() []command.Row {
 					"With TOKEN, only the hold with that fencing token is removed."},
 		),
 		command.Keyed(1, 1, 1, "RO access",
-			command.Row{Name: "lockassert", Arity: 3, Flags: "readonly fast", Syntax: "name token", MinVersion: op.V8, Parse: parseLockAssert,
+			command.Row{Name: "lockassert", Arity: 3, Flags: "readonly fast", Syntax: "name token", Parse: parseLockAssert,
 				Complexity: command.Linear("older holders of the lock"),
 				Summary: "Return OK if the fencing token holds the lock, and otherwise a NOTHELD error. In MULTI, BEGIN or a " +
 					"script, the whole transaction then commits only while the token holds the lock. After any error of this " +

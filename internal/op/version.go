@@ -20,11 +20,12 @@ const (
 	V6                       // release 1.5.0
 	V7                       // release 1.6.0
 	V8                       // releases 1.7.0 and 1.8.0
+	V9                       // release 1.9.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V7
+	Oldest = V8
 	// Newest is the highest version that this build supports.
-	Newest = V8
+	Newest = V9
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

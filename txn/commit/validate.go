@@ -45,12 +45,7 @@ func (d *Driver) checkHolds(ctx context.Context, holds []op.Op) error {
 	if len(holds) == 0 {
 		return nil
 	}
-	send := d.router.Try
-	lacksOwner := func(o op.Op) bool { return op.MinVersion(o) < op.V8 }
-	if slices.ContainsFunc(holds, lacksOwner) { // A check without the owner would conflict with every extension. ctx ends a deadlock.
-		send = d.router.Do
-	}
-	for i, out := range send(ctx, holds) {
+	for i, out := range d.router.Try(ctx, holds) {
 		if err := partError(&out); err != nil {
 			return err
 		}

@@ -67,7 +67,7 @@ func SharingEncodings() (request, response []byte) {
 // RunOnReplica runs a job as a leader does for a request of another node.
 func (c *Coordinator) RunOnReplica(replica *partition.Replica, request op.RequestID, j *Job) (op.Result, error) {
 	l := &leaderRun{c: c, replica: replica, job: j, keys: j.Keys, request: request}
-	return l.runShipped(context.Background())
+	return l.run(context.Background())
 }
 
 // RecordReply runs a job that has a reply on a replica, as a leader does for a request of another node.

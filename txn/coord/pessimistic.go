@@ -187,7 +187,7 @@ func (l *lockSet) totalStall() time.Duration {
 func (l *lockSet) grace() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.totalStall() >= stalledMax || l.t.rules < op.V8 {
+	if l.totalStall() >= stalledMax {
 		return 0
 	}
 	return min(2*l.t.c.router.Pace().MajorityCommit(), pace.CommitMax)

@@ -59,9 +59,7 @@ func (t *tx) addHold(o *op.LockHeld, owner []byte) error {
 		t.holds = map[heldLock]*op.LockHeld{}
 	}
 	check := *o
-	if t.rules >= op.V8 || o.Asserted {
-		check.Owner = slices.Clone(owner)
-	}
+	check.Owner = slices.Clone(owner)
 	id := heldLock{string(o.Name), o.Token}
 	if t.holds[id] == nil {
 		t.set.bytes += nameBytes + 2*len(o.Name) + len(check.Owner)

@@ -51,7 +51,7 @@ func (c *Coordinator) Serve(execute Executor) {
 			}
 			return err
 		}
-		res, err := l.runShipped(ctx)
+		res, err := l.run(ctx)
 		if err != nil || res.Status != op.OK || !res.Done {
 			return res, err
 		}

@@ -33,23 +33,6 @@ func (x *execution) run(ctx context.Context) (out Outcome, err error) {
 	return out, err
 }
 
-// runShipped is run for a job from another node. Before version 8, it waits for the job's turn here, because the
-// sender would take the result of a pessimistic lock for a refusal, and commit with intents.
-func (l *leaderRun) runShipped(ctx context.Context) (res op.Result, err error) {
-	if l.c.router.Version().Get() >= op.V8 {
-		return l.run(ctx)
-	}
-	l.c.router.Turns().Run(ctx, func(w router.Wait) router.Attempt {
-		if w.Err != nil {
-			res = op.Result{Status: op.Again}
-			return router.Attempt{}
-		}
-		res, err = l.run(ctx)
-		return router.Attempt{Locked: metLock(&res), Claims: l.claims, Unchanged: res.WroteNothing()}
-	})
-	return res, err
-}
-
 // lockedNames returns the names whose pessimistic locks have failed an attempt.
 func lockedNames(err error) []op.Name {
 	if e, ok := errors.AsType[*commit.ConflictError](err); ok && e.Cause == commit.Locked {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"kahuna/internal/base/testutil/longtest"
-	"kahuna/internal/cluster/node"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -209,21 +208,6 @@ func TestAssertionsBesideRenewals(t *testing.T) {
 			repeat(time.Second/2, transactionForms[form]([]string{"INCR {c}n#", first, second})...)
 		}
 		running.Wait()
-	})
-}
-
-func TestLockAssertBeforeFinalization(t *testing.T) {
-	simulate(t, configWith(t), 0, func(s *simulated) {
-		s.tune = func(_ int, c *node.Config) { c.VersionsBehind, c.ManualFinalize = 1, true }
-		s.start(0)
-		s.WaitReady(0)
-		c := s.dial(0)
-		assert := c.assertion("l", "me 60000")
-		c.wantError("requires cluster version 8", assert)
-		for _, form := range transactionForms {
-			c.wantError("", form([]string{"INCR n", assert})...)
-		}
-		c.want(0, "EXISTS n")
 	})
 }
 

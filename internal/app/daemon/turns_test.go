@@ -10,7 +10,6 @@ import (
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
 	"kahuna/raftgroup/simnet"
 )
@@ -201,23 +200,6 @@ func TestWriterGetsTheWholeGraceOrNone(t *testing.T) {
 				t.Errorf("after %s, the write took %v", handshake, took)
 			}
 		}
-	})
-}
-
-// Release 1.6.0 knows neither the owner in the check of a hold nor the grace of a lock.
-func TestFencedPessimisticTransactionBeforeFinalization(t *testing.T) {
-	simulate(t, configWith(t), 0, func(s *simulated) {
-		s.tune = func(_ int, c *node.Config) {
-			c.VersionsBehind, c.ManualFinalize = 1, true
-			disk := new(member)
-			disk.syncTime.Store(int64(10 * time.Millisecond))
-			c.Log.Sync = disk.sync
-		}
-		s.start(0)
-		s.WaitReady(0)
-		time.Sleep(5 * time.Second) // The node has measured its pace by then.
-		c := s.dial(0)
-		c.want("v", "BEGIN PESSIMISTIC", "KSET k v IFHELD l "+plain(c.do("LOCK l me 60000")), "COMMIT", "GET k")
 	})
 }
 

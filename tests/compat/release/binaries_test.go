@@ -11,10 +11,10 @@ import (
 	"kahuna/tests/framework"
 )
 
-// A rolling upgrade must work from these releases. Only the one from oldestRolling raises the cluster version.
+// A rolling upgrade must work from these releases. Both support cluster version 8 at most.
 const (
 	previous      = "1.8.0"
-	oldestRolling = "1.6.0"
+	oldestRolling = "1.7.0"
 )
 
 // commits has the commit of each release.

@@ -30,7 +30,6 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/raftgroup"
@@ -236,9 +235,7 @@ func (m *Monitor) handleStatus(_ context.Context, req statusRequest) (statusResp
 	m.Refresh(req.since.incarnation == 0 || m.leadershipChanged())
 	resp := m.local.since(req.since, m.cfg.Clock.Mono())
 	resp.own = m.ownVerdicts()
-	if m.cfg.Router.Version().Get() >= op.V8 {
-		resp.own.quorumRoundTrip = time.Duration(m.quorumRoundTrip.Load())
-	}
+	resp.own.quorumRoundTrip = time.Duration(m.quorumRoundTrip.Load())
 	// A leader that waits for a commit must learn of a slow sync here before the next reading.
 	resp.own.speed.high = max(resp.own.speed.high, m.cfg.Log.SyncProgress().Latest())
 	return resp, nil

@@ -39,7 +39,7 @@ type ownVerdicts struct {
 // optionalVerdicts is the end of ownVerdicts, which is not sent if it is zero.
 type optionalVerdicts struct {
 	failure leaderFailure
-	// quorumRoundTrip is the time in which the node reaches a majority. It is 0 below cluster version 8.
+	// quorumRoundTrip is the time in which the node reaches a majority. It is 0 until the node has measured it.
 	quorumRoundTrip time.Duration `codec:"omitempty"`
 }
 
