@@ -82,7 +82,7 @@ func TestLogVolumeProcedures(t *testing.T) {
 	sh := docrun.NewShell(t, program)
 	image := filepath.Join(sh.Dir, "log.img")
 	sh.Replace = []string{"/var/lib/kahuna", o.Dir, "DATA", o.Dir, "/dev/sdc", image, "LABEL=kahuna-log", image, "/etc/fstab", "fstab",
-		"systemctl", "true", "umount ", "umount ", "mount ", "mount --fstab fstab ", "sync\n", "sync -f " + o.Dir + "/log\n"}
+		"kahuna:kahuna", "0:0", "systemctl", "true", "umount ", "umount ", "mount ", "mount --fstab fstab ", "sync\n", "sync -f " + o.Dir + "/log\n"}
 	t.Cleanup(func() { _ = framework.Unmount(filepath.Join(o.Dir, "log")) }) // A failed test may not have mounted it.
 	counts := func(want string) {
 		t.Helper()
@@ -139,4 +139,9 @@ func TestLogVolumeProcedures(t *testing.T) {
 	counts("1")
 	sh.Run("test -d DATA/log/lost+found; umount DATA/log")
 	refuses("belongs to node")
+
+	sh.Run("rm -r DATA/log/*; mount DATA/log")
+	sh.Run(docrun.Blocks(t, page, "Return to one volume", 1)[0])
+	sh.Run("test ! -s fstab; test ! -e DATA/log/lost+found")
+	counts("2")
 }

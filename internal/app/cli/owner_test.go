@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/testutil/longtest"
 )
 
@@ -56,5 +59,39 @@ func TestCheckByRootWarns(t *testing.T) {
 		if code, _, log := command(nil, "server", "--check", "--data-dir", dir); code != 0 || strings.Contains(log, "sudo -u") != want {
 			t.Errorf("exit %d, logged %q; want a warning: %v", code, log, want)
 		}
+	}
+}
+
+// TestCheckAsAnotherUser runs the check as a user to whom permissions apply.
+func TestCheckAsAnotherUser(t *testing.T) {
+	const otherUID = serviceUID - 1
+	dir, volume, shared := serviceDir(t), t.TempDir(), t.TempDir()
+	program := filepath.Join(shared, "kahuna")
+	binary, err := os.ReadFile(os.Args[0])
+	err = errors.Join(err, os.WriteFile(program, binary, 0o755), os.Symlink(volume, filepath.Join(dir, "log")),
+		os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(shared, 0o755), os.Chmod(volume, 0o755), os.Chmod(dir, 0o700))
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(uid uint32, dir string, code int, want string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), program, "server", "--check", "--data-dir", dir)
+		cmd.Env = append(os.Environ(), asProgram+"=1")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: serviceGID}}
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+			t.Errorf("user %d in %s: %v, want exit code %d and %q:\n%s", uid, dir, err, code, want, out)
+		}
+	}
+	check(serviceUID, dir, exit.Config, "cannot create files in "+dir+"/log")
+	check(serviceUID, shared+"/data", exit.Config, "cannot create files in "+shared)
+	check(serviceUID, shared, exit.Config, "cannot create files in "+shared)
+	check(otherUID, dir, 0, "belongs to another user")
+	if err := os.Chown(volume, serviceUID, serviceGID); err != nil {
+		t.Fatal(err)
+	}
+	check(serviceUID, dir, 0, "valid")
+	if _, err := os.Stat("/var/lib/kahuna"); err != nil {
+		check(serviceUID, "/var/lib/kahuna", 0, "the systemd unit creates")
 	}
 }

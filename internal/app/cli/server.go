@@ -103,7 +103,7 @@ func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load fun
 	if c.Bool("check") {
 		daemon.LogCheckWarnings(cfg, log.Logger)
 		if uid, _, ok := serviceOwner(cfg.DataDir); ok {
-			log.Warn().Int("uid", uid).Msg("root can read files that the owner of data-dir cannot; repeat the check as that user, with sudo -u")
+			log.Warn().Int("uid", uid).Msg("root can read and write files that the owner of data-dir cannot; repeat the check as that user, with sudo -u")
 		}
 		return checkSettings(c, cfg)
 	}

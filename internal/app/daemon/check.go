@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"github.com/rs/zerolog"
@@ -12,6 +13,7 @@ import (
 	"kahuna/internal/app/config"
 	"kahuna/internal/base/fs/privatetmp"
 	"kahuna/internal/cluster/logdir"
+	"kahuna/internal/cluster/membership"
 )
 
 // Check returns the errors in cfg, and in the files that it names, that would keep a server from
@@ -19,16 +21,19 @@ import (
 func Check(cfg *config.Config) error {
 	_, tlsErr := loadServerTLS(cfg, zerolog.Nop())
 	_, backupErr := backupPlan(cfg, "")
-	return errors.Join(checkDataDir(cfg.DataDir), checkListeners(cfg), tlsErr, backupErr)
+	return errors.Join(checkDataDir(cfg.DataDir, mayCreateFiles), checkListeners(cfg), tlsErr, backupErr)
 }
 
 // LogCheckWarnings logs the likely mistakes in a valid configuration.
 func LogCheckWarnings(cfg *config.Config, log zerolog.Logger) {
 	warnOfSecrets(cfg, log)
 	warnOfUnitPaths(cfg, log)
+	if reason := mayDifferForNode(cfg.DataDir); reason != "" && checkWritable(cfg.DataDir, mayCreateFiles) != nil {
+		log.Warn().Str("path", cfg.DataDir).Msg("this user cannot create files in data-dir, but the node may be able to, because " + reason)
+	}
 }
 
-func checkDataDir(dir string) error {
+func checkDataDir(dir string, access accessFunc) error {
 	if err := privatetmp.Check(dir); err != nil {
 		return fmt.Errorf("data-dir: %w", err)
 	}
@@ -39,11 +44,47 @@ func checkDataDir(dir string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("data-dir = %q cannot be used: %w", dir, err)
 	}
-	// Any user may check the settings, also one who cannot read the data.
-	if err := logdir.Check(dir); !errors.Is(err, os.ErrPermission) {
+	if err := logdir.Check(dir); err != nil && !errors.Is(err, os.ErrPermission) {
 		return err
 	}
+	if mayDifferForNode(dir) != "" {
+		return nil
+	}
+	if err := checkWritable(dir, access); err != nil {
+		return unusableDataDir(dir, err)
+	}
 	return nil
+}
+
+// mayDifferForNode returns why the node may be able to write a data directory even if this process cannot, or "".
+func mayDifferForNode(dir string) (reason string) {
+	_, err := os.Stat(dir)
+	switch {
+	case hiddenByOwner(dir):
+		return "the directory belongs to another user; repeat the check as the node's user with sudo -u, or give that user the directory with chown -R"
+	case errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(dir):
+		return "the path is relative; repeat the check in the node's working directory"
+	case createdByUnit(dir, unitStateDir):
+		return "the systemd unit creates " + unitStateDir + "; without the unit, create it for the node's user"
+	}
+	return ""
+}
+
+// hiddenByOwner reports whether a data directory belongs to another user, and this one cannot read the node's data. Any
+// user may check the settings, and the permissions of such a user say nothing about the node's.
+func hiddenByOwner(dir string) bool {
+	info, err := os.Stat(dir)
+	if err != nil || int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid() {
+		return false
+	}
+	_, err = membership.ReadIdentity(dir)
+	return errors.Is(err, os.ErrPermission)
+}
+
+// createdByUnit reports whether dir is in the unit's state directory, and systemd has yet to create that for the node's user.
+func createdByUnit(dir, stateDir string) bool {
+	_, err := os.Stat(stateDir)
+	return errors.Is(err, os.ErrNotExist) && enclosing([]string{stateDir}, dir) != ""
 }
 
 func checkListeners(cfg *config.Config) error {

@@ -26,8 +26,10 @@ type dataDirLock struct{ data, log *os.File }
 func (l dataDirLock) Close() error { return errors.Join(l.log.Close(), l.data.Close()) }
 
 // lockDataDir creates the directory if needed and locks it until the result is closed. If the log is the wrong one or is
-// in use, it changes nothing.
-func lockDataDir(dir string) (io.Closer, error) {
+// in use, or a directory is not writable, it changes nothing.
+func lockDataDir(dir string) (io.Closer, error) { return lockWritableDataDir(dir, mayCreateFiles) }
+
+func lockWritableDataDir(dir string, access accessFunc) (io.Closer, error) {
 	if err := fsync.MkdirAll(dir); err != nil {
 		return nil, unusableDataDir(dir, err)
 	}
@@ -35,6 +37,10 @@ func lockDataDir(dir string) (io.Closer, error) {
 		return nil, unusableDataDir(dir, err)
 	} else if err != nil {
 		return nil, err // A supervisor may retry, because the volume can still be mounted.
+	}
+	// This check comes second, because the mount point of a missing log volume often belongs to root.
+	if err := checkWritable(dir, access); err != nil {
+		return nil, unusableDataDir(dir, err)
 	}
 	log, err := lockLog(dir)
 	if err != nil {

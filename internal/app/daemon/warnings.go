@@ -39,6 +39,9 @@ var (
 	unitReadOnly = []string{"/boot", "/efi", "/etc", "/usr"}
 )
 
+// unitStateDir is the StateDirectory of deploy/kahuna.service.
+const unitStateDir = "/var/lib/kahuna"
+
 // warnOfUnitPaths warns about paths that work in a shell, but not in the systemd unit.
 func warnOfUnitPaths(cfg *config.Config, log zerolog.Logger) {
 	for _, v := range cfg.Values() {
