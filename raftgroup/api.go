@@ -63,7 +63,8 @@ type GroupConfig struct {
 	// The log then begins after a synthetic snapshot at this index in term 1. It must not be below
 	// the applied index. 0 means an empty start.
 	InitialIndex uint64
-	// Dir holds the snapshot metadata and the spool. It is created if it is missing.
+	// Dir holds the snapshot metadata, the spool and the record of a divergence. It is created if it
+	// is missing.
 	Dir string
 	// Initialized reports whether the state machine has state that the log can be applied to. Until
 	// it does, the replica accepts no entries, abstains from elections and waits for a snapshot. It

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +19,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/logtest"
 	"kahuna/raftgroup/wal"
 )
 
@@ -41,6 +45,7 @@ type node struct {
 	keys      *crashingKeys                 // wraps the log from the next start on; may be nil
 	tune      func(*GroupConfig)            // may be nil
 	piggyback Piggyback
+	logged    logtest.Buffer
 }
 
 type cluster struct {
@@ -50,6 +55,8 @@ type cluster struct {
 	timing Timing
 	peers  []Peer
 	rate   int64 // SnapshotBytesPerSec of nodes that are started
+	// rewound is set if a node has lost entries. In all other tests, a report of that is a false alarm.
+	rewound bool
 }
 
 // inCluster runs f in a synctest bubble with the given numbers of voters and of nodes that are not
@@ -70,6 +77,9 @@ func inCluster(t *testing.T, voters, others int, timing Timing, f func(*testing.
 		defer func() {
 			for _, n := range c.nodes {
 				n.stop()
+				if !c.rewound && (n.lossWarnings() > 0 || strings.Contains(n.logged.String(), ErrDiverged.Error())) {
+					t.Errorf("%s has reported lost entries in a healthy group", n.id)
+				}
 			}
 		}()
 		f(t, c)
@@ -83,7 +93,7 @@ func (n *node) start() {
 		n.c.t.Fatal(err)
 	}
 	n.host = NewHost(HostConfig{NodeID: n.id, Network: testEndpoint{n.c.wires, n.id}, Timing: n.c.timing, SnapshotBytesPerSec: n.c.rate, Piggyback: n.piggyback,
-		Logger:  zerolog.New(zerolog.NewTestWriter(n.c.t)).With().Str("node", n.id).Logger(),
+		Logger:  zerolog.New(io.MultiWriter(zerolog.NewTestWriter(n.c.t), &n.logged)).With().Str("node", n.id).Logger(),
 		Logs:    n.logStore,
 		OnFault: func(uint32, error) { n.faults.Add(1) }})
 	var bootstrap []Peer
@@ -194,6 +204,23 @@ func (n *node) recreate() {
 	n.machine, n.c.peers = &memoryMachine{}, nil
 	n.start()
 }
+
+// backUp copies the node's files and state. The result stops the node and puts the copy back.
+func (n *node) backUp() (rewind func()) {
+	n.c.t.Helper()
+	n.stop()
+	dir, state := disktest.Dir(n.c.t), n.machine.state.clone()
+	if err := os.CopyFS(dir, os.DirFS(n.dir)); err != nil {
+		n.c.t.Fatal(err)
+	}
+	n.start()
+	return func() {
+		n.stop()
+		n.dir, n.machine, n.c.rewound = dir, &memoryMachine{state: state}, true
+	}
+}
+
+func (n *node) lossWarnings() int { return strings.Count(n.logged.String(), "has lost log entries") }
 
 // until waits for a condition, in virtual time.
 func (c *cluster) until(what string, condition func() bool) {

@@ -31,6 +31,9 @@ var (
 	// because durable data is gone. The replica must not vote again. It must be removed and
 	// recreated from the leader.
 	ErrLostState = errors.New("durable replica state was lost")
+	// ErrDiverged means that a leader lacks an entry that this replica has applied. The replica keeps
+	// its log and its state, and cannot be opened again.
+	ErrDiverged = errors.New("the replica has diverged from its leader")
 )
 
 // proposalError classifies the error of a Raft future. Any error not known to precede the append is

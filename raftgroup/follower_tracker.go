@@ -31,6 +31,8 @@ type followerLog struct {
 	// stored is like term and match, but a failed request does not reset it.
 	stored storedIndex
 	pace   appendPace
+	// acknowledged reveals lost entries; see lost_entries.go.
+	acknowledged acknowledgement
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
 	heartbeat heartbeatResponse
 	at        time.Time

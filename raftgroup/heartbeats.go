@@ -124,6 +124,7 @@ func isHeartbeat(m *raft.AppendEntriesRequest) bool {
 
 // sendHeartbeat sends a heartbeat together with those of other groups.
 func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	before := t.followers.acknowledged(to)
 	message, place := t.mux.heartbeats.join(string(to), req.RPCHeader, termQuery{Group: t.group, Term: req.Term})
 	select {
 	case <-message.done:
@@ -141,6 +142,7 @@ func (t *transport) sendHeartbeat(to raft.ServerAddress, req *raft.AppendEntries
 	case heartbeatHandled:
 		resp.Term, resp.LastLog, resp.Success = a.term, a.last, a.success
 		t.followers.recordHeartbeat(to, a)
+		t.checkFollower(to, before, req, resp)
 		return nil
 	case heartbeatNoGroup:
 		return errNoGroup

@@ -64,6 +64,7 @@ func NewHost(cfg HostConfig) *Host {
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.mux = newMux(cfg.Network, cfg.Timing.HeartbeatTimeout, h.confirmTerms)
 	h.mux.limiter = newLimiter(cfg.SnapshotBytesPerSec)
+	h.mux.losses.logger = cfg.Logger
 	h.reads = &readBatcher{host: h, peers: map[string]*peerReads{}, slow: map[string]bool{}}
 	h.reads.running = workerpool.NewFuncs(h.ctx)
 	return h

@@ -166,8 +166,15 @@ func (t *transport) answer(in *inbound) (next *inbound) {
 func (t *transport) process(in *inbound) raft.RPCResponse {
 	switch m := in.command.(type) {
 	case *raft.AppendEntriesRequest:
+		if err := t.admitLeader(in.ctx, m.RPCHeader, claimOfAppend(m)); err != nil {
+			return raft.RPCResponse{Error: err}
+		}
 		adjustAppend(t.state, m)
 	case *raft.InstallSnapshotRequest:
+		if err := t.admitLeader(in.ctx, m.RPCHeader, claimOfSnapshot(m)); err != nil {
+			_ = in.body.CloseWithError(err)
+			return raft.RPCResponse{Error: err}
+		}
 		if !hasSnapshot(t.state, m) {
 			return t.deliver(in.ctx, raft.RPC{Command: m, Reader: &sizedReader{src: in.body, req: m}})
 		}
@@ -187,6 +194,18 @@ func (t *transport) process(in *inbound) raft.RPCResponse {
 		return t.processElection(in.ctx, m)
 	}
 	return t.deliver(in.ctx, raft.RPC{Command: in.command})
+}
+
+// admitLeader returns an error if a request contradicts an applied entry; see divergence.go. A replica that still leads
+// first gets a heartbeat in the request's term. It could otherwise apply more entries between the check and the request.
+func (t *transport) admitLeader(ctx context.Context, from raft.RPCHeader, claim leaderClaim) error {
+	if t.state.Leads() {
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: from, Term: claim.term}
+		if r := t.deliver(ctx, raft.RPC{Command: heartbeat}); r.Error != nil {
+			return r.Error
+		}
+	}
+	return t.state.CheckLeader(claim)
 }
 
 // processElection is process for votes, pre-votes and TimeoutNow.

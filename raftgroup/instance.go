@@ -79,7 +79,9 @@ func (g *Group) start() error {
 	g.instance.Store(inst)
 	g.running.Go(inst.elector.run)
 	inst.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		switch o.Data.(type) {
+		switch data := o.Data.(type) {
+		case raft.PeerObservation:
+			inst.transport.followers.forgetAcknowledged(data.Peer.Address)
 		case raft.LeaderObservation:
 			g.leaderChanged()
 		case raft.RaftState:

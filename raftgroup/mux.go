@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rs/zerolog"
 	"golang.org/x/time/rate"
 
 	"kahuna/internal/base/async/taskgroup"
@@ -49,6 +50,7 @@ type mux struct {
 	fresh      time.Duration
 	heartbeats *heartbeatBatcher
 	limiter    *rate.Limiter // limiter is shared by all outgoing snapshots.
+	losses     lossWarnings
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
@@ -62,7 +64,7 @@ type mux struct {
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
 		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
-		sending:     map[raft.ServerAddress]int{},
+		sending: map[raft.ServerAddress]int{}, losses: lossWarnings{logger: zerolog.Nop()},
 		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
 	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat,

@@ -5,7 +5,8 @@ import (
 )
 
 // replicaState is what the transport must know about a replica to apply the workarounds for
-// hashicorp/raft. Any goroutine may call it until the transport is closed. No method may block.
+// hashicorp/raft. Any goroutine may call it until the transport is closed. No method may block,
+// unless it says so.
 type replicaState interface {
 	// Applied returns the applied index. It must not count state that has to be installed again.
 	Applied() uint64
@@ -26,6 +27,11 @@ type replicaState interface {
 	DiscardedEnd() logPosition
 	// Initialized reports whether there is state that entries can be applied to.
 	Initialized() bool
+	// Leads reports whether Raft is in the leader state.
+	Leads() bool
+	// CheckLeader returns an error if Raft must not see the request that makes a claim. It blocks only to
+	// record a divergence.
+	CheckLeader(leaderClaim) error
 	// The remaining methods serve workaround_election.go.
 	//
 	// Silent returns the known leader and whether it is down or has been silent for most of a
@@ -87,3 +93,13 @@ func (w groupState) Abstains() bool {
 }
 
 func (w groupState) Initialized() bool { return w.g.cfg.Initialized == nil || w.g.cfg.Initialized() }
+
+func (w groupState) Leads() bool { return leads(w.g.instance.Load()) != 0 }
+
+// CheckLeader accepts any claim while the replica has no state that could differ from the leader's.
+func (w groupState) CheckLeader(claim leaderClaim) error {
+	if !w.Initialized() {
+		return nil
+	}
+	return w.g.checkLeader(claim, w.Applied())
+}

@@ -25,6 +25,9 @@ type store struct {
 
 // open loads the state and repairs what a crash has interrupted, so that Raft can start from it.
 func (s *store) open() (err error) {
+	if err := s.checkNotDiverged(); err != nil {
+		return err
+	}
 	s.snapshots, err = openSnapshots(s.cfg, s.startIngest)
 	if err != nil {
 		return err

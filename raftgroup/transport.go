@@ -173,11 +173,21 @@ const slowAppendMax = 3 * callTimeout
 // disk would all time out, although the follower stores them.
 func (t *transport) sendAppend(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(req.Entries) == 0 {
-		return t.send(kindAppend, to, req, resp)
+		return t.callAppend(to, req, resp, 0)
 	}
 	began := time.Now()
-	err := t.call(t.ctx, kindAppend, to, req, resp, min(t.followers.appendTime(to, req.Term), slowAppendMax))
+	err := t.callAppend(to, req, resp, min(t.followers.appendTime(to, req.Term), slowAppendMax))
 	t.followers.recordAppendTime(to, req.Term, time.Since(began), err != nil)
+	return err
+}
+
+// callAppend is call for an append, and checks the response for lost entries.
+func (t *transport) callAppend(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, extra time.Duration) error {
+	before := t.followers.acknowledged(to)
+	err := t.call(t.ctx, kindAppend, to, req, resp, extra)
+	if err == nil {
+		t.checkFollower(to, before, req, resp)
+	}
 	return err
 }
 

@@ -182,6 +182,9 @@ func (v view) Silent() (raft.ServerAddress, bool) {
 	return "", false
 }
 
+func (v view) Leads() bool                             { return false }
+func (v view) CheckLeader(raftgroup.LeaderClaim) error { return nil }
+
 func (v view) Commit() uint64                 { return 0 }
 func (v view) HoldTerm(uint64) (func(), bool) { return nil, false }
 

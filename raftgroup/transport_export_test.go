@@ -12,6 +12,7 @@ import (
 type (
 	ReplicaState = replicaState
 	TermQuery    = termQuery
+	LeaderClaim  = leaderClaim
 	Place        = logPosition
 )
 

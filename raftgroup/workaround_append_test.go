@@ -34,6 +34,10 @@ func (g *fakeState) CampaignIfDemoted()                 {}
 func (g *fakeState) Term() uint64                       { return 1 }
 func (g *fakeState) AnyVoter() raft.ServerID            { return "" }
 
+func (g *fakeState) Leads() bool { return g.leads }
+
+func (g *fakeState) CheckLeader(leaderClaim) error { return nil }
+
 func (g *fakeState) Commit() uint64 { return g.applied }
 
 func (g *fakeState) HoldTerm(term uint64) (release func(), ok bool) {
