@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"kahuna/internal/base/clock"
 )
 
 // enqueueTimeout limits how long a membership change waits for an earlier one to commit, if the
@@ -46,17 +48,59 @@ func (g *Group) Remove(ctx context.Context, id string) error {
 	})
 }
 
+// storedPoll is the interval at which ConfirmWithout checks the followers' progress.
+const storedPoll = 5 * time.Millisecond
+
+// ConfirmWithout returns nil once a new entry is on the disks of a majority of the voters that would remain without
+// one of the others. A removal or demotion needs that majority from the moment it is appended, even to be undone.
+// A probe would not show that it works, because a voter with a hung disk answers probes. The errors are those of
+// ReadIndex and of a proposal.
+func (g *Group) ConfirmWithout(ctx context.Context, voter string) error {
+	inst, term, err := g.leading()
+	v := g.voters.load()
+	i := slices.Index(v.ids, voter)
+	if err != nil || i < 0 {
+		return err
+	}
+	others := slices.Delete(slices.Clone(v.others), i, i+1)
+	barrier := inst.raft.Barrier(enqueueWait(ctx))
+	if err := await(ctx, inst, barrier); err != nil {
+		return proposalError(err)
+	}
+	index := barrier.(raft.IndexFuture).Index()
+	for {
+		stored := 1 // Nothing commits before it is durable on the leader.
+		for _, addr := range others {
+			if inst.transport.followers.matched(raft.ServerAddress(addr), term) >= index {
+				stored++
+			}
+		}
+		switch remaining := len(others) + 1; {
+		case 2*stored > remaining:
+			return nil
+		case leads(inst) != term:
+			return ErrNotLeader
+		case !clock.Pause(ctx, storedPoll):
+			return fmt.Errorf("only %d of %d voters have stored a new entry: %w", stored, remaining, ctx.Err())
+		}
+	}
+}
+
+// enqueueWait returns how long Raft may take to accept a request.
+func enqueueWait(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return max(time.Until(deadline), time.Millisecond)
+	}
+	return enqueueTimeout
+}
+
 // change proposes a membership change and waits for it to commit.
 func (g *Group) change(ctx context.Context, propose func(*raft.Raft, time.Duration) raft.IndexFuture) error {
 	inst, err := g.proposer()
 	if err != nil {
 		return err
 	}
-	wait := enqueueTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		wait = max(time.Until(deadline), time.Millisecond)
-	}
-	f := propose(inst.raft, wait)
+	f := propose(inst.raft, enqueueWait(ctx))
 	if !enqueued(f) {
 		return fmt.Errorf("%w: %w", ErrNotProposed, f.Error())
 	}

@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -248,4 +249,49 @@ func TestUnstoredMembershipChange(t *testing.T) {
 		c.leader(old, kept).propose("in the end")
 		c.wires.isolate(third.id, false)
 	})
+}
+
+// ConfirmWithout needs the disks of a majority of the voters that would remain.
+func TestConfirmWithout(t *testing.T) {
+	for fault, begin := range map[string]func(*cluster, *node) (end func()){
+		"is isolated":     func(c *cluster, n *node) func() { c.wires.isolate(n.id, true); return func() {} },
+		"has a hung disk": func(_ *cluster, n *node) func() { return n.blockLog() },
+	} {
+		for _, voters := range []int{3, 4} {
+			inCluster(t, voters, 0, Timing{}, func(t *testing.T, c *cluster) {
+				l := c.leader()
+				others := c.others(l)
+				defer begin(c, others[0])()
+				for id, want := range map[string]bool{others[0].id: true, others[1].id: voters == 4, "no member": true} {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					if err := l.group.ConfirmWithout(ctx, id); (err == nil) != want {
+						t.Errorf("%d voters, of which %s %s, without %s: %v", voters, others[0].id, fault, id, err)
+					}
+					cancel()
+				}
+				if err := others[1].group.ConfirmWithout(t.Context(), l.id); !errors.Is(err, ErrNotLeader) {
+					t.Errorf("on a follower: %v", err)
+				}
+			})
+		}
+	}
+}
+
+// A remaining voter that is merely slow, or the leader itself, delays the confirmation until it has stored the entry.
+func TestConfirmWithoutWaitsForASlowDisk(t *testing.T) {
+	for _, voters := range []int{2, 3} {
+		inCluster(t, voters, 0, Timing{}, func(t *testing.T, c *cluster) {
+			l := c.leader()
+			others, slow := c.others(l), l
+			if voters == 3 {
+				slow = others[1]
+			}
+			const syncTime = 900 * time.Millisecond
+			began := time.Now()
+			time.AfterFunc(syncTime, slow.blockLog())
+			if err := l.group.ConfirmWithout(t.Context(), others[0].id); err != nil || time.Since(began) < syncTime {
+				t.Errorf("%d voters: %v after %v", voters, err, time.Since(began))
+			}
+		})
+	}
 }

@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -46,19 +45,6 @@ func (g *Group) QuorumWith(voter string) (term uint64, quorum bool, err error) {
 	v := g.voters.load()
 	_, term, err = g.leading()
 	return term, v.quorumWith(voter), err
-}
-
-// ConfirmWithout returns nil if this leader reaches a majority of the voters that would remain without
-// one of the others. The errors are those of ReadIndex.
-func (g *Group) ConfirmWithout(ctx context.Context, voter string) error {
-	_, term, err := g.leading()
-	v := g.voters.load()
-	i := slices.Index(v.ids, voter)
-	if err != nil || i < 0 || len(v.others) == 1 {
-		return err
-	}
-	others := slices.Delete(slices.Clone(v.others), i, i+1)
-	return g.confirmWith(ctx, others, termQuery{Group: g.cfg.ID, Term: term}, (len(others)+1)/2)
 }
 
 // leading returns the term in which this replica believes it leads and is ready.

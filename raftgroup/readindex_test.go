@@ -131,29 +131,6 @@ func TestReplicaInDoubtConfirmsNothing(t *testing.T) {
 	}
 }
 
-// ConfirmWithout needs a majority of the voters that would remain.
-func TestConfirmWithout(t *testing.T) {
-	for _, voters := range []int{2, 3, 4} {
-		inCluster(t, voters, 0, Timing{}, func(t *testing.T, c *cluster) {
-			l := c.leader()
-			others := c.others(l)
-			if voters > 2 {
-				c.wires.isolate(others[0].id, true)
-			}
-			for id, want := range map[string]bool{others[0].id: true, others[len(others)-1].id: voters != 3, "no member": true} {
-				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-				if err := l.group.ConfirmWithout(ctx, id); (err == nil) != want {
-					t.Errorf("%d voters, of which %s is isolated, without %s: %v", voters, others[0].id, id, err)
-				}
-				cancel()
-			}
-			if err := others[0].group.ConfirmWithout(t.Context(), l.id); !errors.Is(err, ErrNotLeader) {
-				t.Errorf("on a follower: %v", err)
-			}
-		})
-	}
-}
-
 // After a read, a voter has the numbers that the leader loaded during the read. It stores them before it
 // reads its term.
 func TestPiggybackReachesAQuorum(t *testing.T) {

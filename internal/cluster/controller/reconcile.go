@@ -81,7 +81,11 @@ func (c *Controller) byRank(s *placement.State, nodes []string) []string {
 
 // applyAction makes and logs one configuration change, and reports whether it succeeded.
 func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal placement.Goal, a placement.Action) bool {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	timeout := changeTimeout
+	if withdrawsVote(a.Kind) {
+		timeout += c.cfg.RequestTimeout // ConfirmWithout takes as long as a write.
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	peer := raftgroup.Peer{ID: a.Node, Addr: a.Node}
 	err := r.Configure(ctx, func() error {
@@ -99,6 +103,11 @@ func (c *Controller) applyAction(ctx context.Context, r *partition.Replica, goal
 	return err == nil
 }
 
+// withdrawsVote reports whether an action can take a vote from a member.
+func withdrawsVote(kind placement.ActionKind) bool {
+	return kind == placement.Demote || kind == placement.Remove
+}
+
 func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kind placement.ActionKind, peer raftgroup.Peer) (err error) {
 	if r.ID() == fsm.Meta && kind != placement.AddNonvoter && kind != placement.Transfer {
 		// A majority of the current voters must have witnessed the latest timestamp; see package tso.
@@ -106,9 +115,8 @@ func (c *Controller) changeConfig(ctx context.Context, r *partition.Replica, kin
 			return err
 		}
 	}
-	if kind == placement.Demote || kind == placement.Remove {
-		// A voter that has just failed still counts as live. A group that needed its vote could not even
-		// undo the change.
+	if withdrawsVote(kind) {
+		// A voter that has just failed, or whose disk hangs, still counts as live.
 		if err := r.Group().ConfirmWithout(ctx, peer.ID); err != nil {
 			return fmt.Errorf("the remaining voters may have no quorum: %w", err)
 		}
