@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/op"
+	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -19,6 +21,8 @@ type Cluster struct {
 	Nodes []*node.Node // nil while a node is not running
 	// Tune, if set, adjusts a node's configuration each time the node is opened.
 	Tune func(i int, cfg *node.Config)
+	// Moved has the peer address of each node that is not at its default Address. An entry may change while its node is stopped.
+	Moved map[int]string
 	// Version, if lowered before the first node opens, is the cluster's version until Finalize.
 	Version op.ClusterVersion
 	t       *testing.T
@@ -33,7 +37,8 @@ type Cluster struct {
 
 // New returns a cluster with no node open.
 func New(t *testing.T, dir string, n, partitions int, seed uint64) *Cluster {
-	return &Cluster{Net: simnet.New(seed), Version: op.Newest, Nodes: make([]*node.Node, n), t: t, dir: dir, parts: partitions}
+	return &Cluster{Net: simnet.New(seed), Version: op.Newest, Nodes: make([]*node.Node, n), Moved: map[int]string{},
+		t: t, dir: dir, parts: partitions}
 }
 
 // Start opens n nodes. The first creates the cluster and the others join it. Start waits until all
@@ -55,15 +60,28 @@ func (c *Cluster) OpenAll() {
 	c.WaitPlaced()
 }
 
-// Address returns the peer address of node i.
+// Address returns the default peer address of node i.
 func Address(i int) string { return fmt.Sprintf("node:%d", i) }
+
+// PeerAddress returns the address at which node i listens.
+func (c *Cluster) PeerAddress(i int) string { return cmp.Or(c.Moved[i], Address(i)) }
+
+// Misadvertise makes a node advertise an address at which it does not listen.
+func Misadvertise(cfg *node.Config, addr string) { cfg.Network = misadvertised{cfg.Network, addr} }
+
+type misadvertised struct {
+	raftgroup.Network
+	addr string
+}
+
+func (m misadvertised) LocalAddr() string { return m.addr }
 
 // Config returns the configuration of node i.
 func (c *Cluster) Config(i int) node.Config {
 	cfg := Config(filepath.Join(c.dir, fmt.Sprint(i)), c.parts)
 	made := 0
 	cfg.RandomID = func() string { made++; return fmt.Sprintf("%02x%038x", i+1, made) }
-	cfg.Network = c.Net.Node(Address(i))
+	cfg.Network = c.Net.Node(c.PeerAddress(i))
 	cfg.Name, cfg.ClientAddr, cfg.ClusterAddr = fmt.Sprint("n", i), fmt.Sprint("client:", i), fmt.Sprint("cluster:", i)
 	cfg.Limits.DeadAfter = 30 * time.Second
 	cfg.OnFatal = func(err error) { c.faulted(i, err) }
@@ -114,13 +132,13 @@ func (c *Cluster) OpenWith(i int, cfg node.Config) {
 	}
 	c.Nodes[i] = n
 	c.heartbeat.Store(int64(cfg.Timing.HeartbeatTimeout))
-	c.Net.Up(Address(i))
+	c.Net.Up(c.PeerAddress(i))
 }
 
 // Stop disconnects node i and then closes it.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
-	c.Net.Down(Address(i))
+	c.Net.Down(c.PeerAddress(i))
 	Close(c.t, c.Nodes[i])
 	c.Nodes[i] = nil
 }

@@ -17,7 +17,6 @@ import (
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/raftgroup"
 )
 
 // join retries until this node is a member and the cluster state has its current addresses. It
@@ -106,7 +105,7 @@ func (m *Manager) joinOnce(ctx context.Context) error {
 	case version == 0:
 		return m.joinListed(ctx)
 	}
-	if known := s.Node(m.cfg.Self.ID); known != nil && sameNode(*known, m.cfg.Self) {
+	if describes(s, m.cfg.Self) {
 		return nil
 	}
 	return m.announce(ctx)
@@ -114,8 +113,14 @@ func (m *Manager) joinOnce(ctx context.Context) error {
 
 // sameNode reports whether two descriptions of a node differ at most in their status.
 func sameNode(known, now placement.Node) bool {
-	now.Status = known.Status
+	now.Status, now.DrainTotal = known.Status, known.DrainTotal
 	return known == now
+}
+
+// describes reports whether a cluster state has a member with the description n.
+func describes(s *placement.State, n placement.Node) bool {
+	known := s.Node(n.ID)
+	return known != nil && known.Status != placement.Left && sameNode(*known, n)
 }
 
 // createCluster writes the first cluster state. This node must lead the meta group.
@@ -154,11 +159,16 @@ func (m *Manager) announce(ctx context.Context) error {
 	if m.register(ctx) == nil {
 		return nil
 	}
+	m.tellMembers(ctx)
+	return m.joinListed(ctx)
+}
+
+// tellMembers sends this node's description to each member. That needs no leader.
+func (m *Manager) tellMembers(ctx context.Context) {
 	peers := rpc.Peers{Endpoint: m.cfg.Endpoint, IDs: m.cfg.Status.Peers}
 	for range joinRPC.Broadcast(ctx, peers, nodestatus.PollTimeout, m.request()) {
 		// A member records the address even if it cannot commit it.
 	}
-	return m.joinListed(ctx)
 }
 
 // request returns the join request of this node.
@@ -180,8 +190,13 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 			return nil, fmt.Errorf("the cluster is at version %s, but the joining node supports only version %s: %w",
 				version, req.MaxVersion, errBuildTooOld)
 		}
+		if !own && describes(s, node) {
+			// After a slow election, a needless write would delay the timestamp bound, for which all clients wait.
+			state = value
+			return nil, meta.ErrNoChange
+		}
 		known := s.Node(node.ID)
-		if !own && (known == nil || known.Status != placement.Left && !sameNode(*known, node)) {
+		if !own && (known == nil || known.Status != placement.Left) {
 			// A newer process that registers after this call makes the write conflict.
 			if err := m.confirm(ctx, req); err != nil {
 				return nil, err
@@ -197,6 +212,9 @@ func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err
 		state = s.Encode()
 		return state, s.Validate()
 	})
+	if errors.Is(err, meta.ErrNoChange) {
+		return state, nil
+	}
 	if err == nil && own {
 		m.announced.Store(true)
 	}
@@ -385,60 +403,6 @@ func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
-}
-
-// leaderlessAfter is how long a node goes without a meta leader before it asks whether it is still
-// a member. It is longer than an election.
-const leaderlessAfter = 3 * time.Second
-
-// watchRemoval stops the node once it has been removed from the cluster.
-//
-// A node normally learns of its removal from the meta log. A node that was partitioned at the time
-// receives no more entries, so a node without a meta leader registers again, which the cluster
-// refuses for a removed node.
-func (m *Manager) watchRemoval(ctx context.Context) {
-	since := m.cfg.Clock.Mono()
-	for clock.Pause(ctx, nodestatus.PollInterval) {
-		if m.cfg.Router.KnownLeader(fsm.Meta) != "" {
-			_ = m.Ready() // Ready's grace period counts from its last successful call.
-			since = m.cfg.Clock.Mono()
-			continue
-		}
-		if m.cfg.Clock.Mono()-since < leaderlessAfter && !m.outsideMeta() {
-			continue
-		}
-		since = m.cfg.Clock.Mono()
-		if err := m.registerIfChanged(ctx); errors.Is(err, placement.ErrRemoved) {
-			m.cfg.OnFatal(err)
-			return
-		}
-	}
-}
-
-// outsideMeta reports whether the latest meta configuration in the local log excludes this node.
-// That entry is the last one that a removed node receives, and it never learns that it committed.
-func (m *Manager) outsideMeta() bool {
-	r := m.cfg.Replicas.Get(fsm.Meta)
-	if r == nil {
-		return false
-	}
-	peers := r.Group().Status().Peers
-	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p raftgroup.Peer) bool { return p.ID == m.cfg.Self.ID })
-}
-
-// registerIfChanged is register, unless the cluster state already describes this node. After a slow
-// election, a needless write would delay the new leader's timestamp bound, for which all clients wait.
-func (m *Manager) registerIfChanged(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
-	defer cancel()
-	s, _, err := m.cfg.Meta.State(limited)
-	if err != nil || s == nil {
-		return err
-	}
-	if known := s.Node(m.cfg.Self.ID); known != nil && known.Status != placement.Left && sameNode(*known, m.cfg.Self) {
-		return nil
-	}
-	return m.register(ctx)
 }
 
 // register writes this node to the cluster state. It returns placement.ErrRemoved for a removed

@@ -42,3 +42,18 @@ func TestLateJoinChangesNothing(t *testing.T) {
 		}
 	})
 }
+
+// A node without a leader repeats its request to all members, which must not write the cluster state each time.
+func TestRepeatedJoinWritesNoState(t *testing.T) {
+	clustertest.Run(t, 2, 1, func(t *testing.T, c *clustertest.Cluster) {
+		_, before, _ := c.Nodes[0].Meta().State(t.Context())
+		body, _ := json.Marshal(struct {
+			placement.Node
+			MaxVersion op.ClusterVersion
+		}{c.Nodes[1].Membership().Self(), op.Newest})
+		_, err := rpctest.CallAddress(t.Context(), c.Nodes[1].Endpoint(), clustertest.Address(0), rpc.Join, body)
+		if _, after, _ := c.Nodes[0].Meta().State(t.Context()); err != nil || before == 0 || after != before {
+			t.Errorf("the request ended with %v, and the version went from %d to %d", err, before, after)
+		}
+	})
+}

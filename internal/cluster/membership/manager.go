@@ -116,7 +116,7 @@ func New(cfg Config) *Manager {
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.join(ctx) })
-	m.watchRemoval(ctx)
+	m.watchMembership(ctx)
 	wg.Wait()
 }
 
