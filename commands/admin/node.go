@@ -27,7 +27,7 @@ func nodeRow() command.Row {
 		{Name: "info", Arity: 3, Syntax: "node", Parse: parseNodeInfo,
 			Summary: "Describe one node. For a draining node, also show the progress and what blocks it."},
 		{Name: "drain", Arity: -3, Audit: command.AuditArgs, Syntax: "node [OFF]", Parse: parseNodeDrain,
-			Summary: "Move leaderships and then replicas off a node so that it can be stopped. OFF cancels a drain or a " +
+			Summary: "Move a node's leaderships away, and its replicas to spare nodes, so that it can be stopped. OFF cancels a drain or a " +
 				"pending NODE LEAVE."},
 		{Name: "leave", Arity: 3, Audit: command.AuditArgs, Syntax: "node", Parse: parseNodeLeave,
 			Summary: "Drain a node, whether it is up or down, and then remove it permanently. Fails if a partition would lose its quorum."},
@@ -225,9 +225,9 @@ func parseNodeInfo(p *command.Parser) command.Request {
 		leads, follows := partitionsOf(all, n.ID)
 		more := command.Map{{"partitions-led", leads}, {"partitions-followed", follows}}
 		if n.Status == placement.Draining || n.Status == placement.Leaving {
-			done, total := all.Drained(n.ID)
-			more = append(more, command.MapEntry{"drained", fmt.Sprintf("%d of %d", done, total)},
-				command.MapEntry{"waits-for", drainBlocker(all, n.ID, done < total)})
+			progress := all.Drained(n.ID)
+			more = append(more, command.MapEntry{"drained", fmt.Sprintf("%d of %d", progress.Done, progress.Total)},
+				command.MapEntry{"waits-for", drainBlocker(all, n.ID, progress)})
 		}
 		nodeMap(c, all, n, append(more, buildFields(c.Operators.Builds(ctx, all), n.ID)...))
 		return nil
@@ -235,12 +235,12 @@ func parseNodeInfo(p *command.Parser) command.Request {
 }
 
 // drainBlocker returns what the drain of a node is waiting for, or "" if it is complete.
-func drainBlocker(all *operator.Overview, node string, more bool) string {
-	if !more {
+func drainBlocker(all *operator.Overview, node string, progress placement.DrainProgress) string {
+	if progress.Done == progress.Total {
 		return ""
 	}
 	if err := all.CanLeave(node); err != nil {
 		return err.Error()
 	}
-	return "its replicas are being moved"
+	return progress.WaitsFor
 }

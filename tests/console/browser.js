@@ -133,7 +133,7 @@ const steps = {
   async "drain a node and cancel that"(page) {
     await page.goto(`${origin}/ui/operations`);
     await page.locator("#upgrade tr", { hasText: "n3" }).getByRole("link", { name: "Drain…" }).click();
-    await see(page, ".dialog .warn", "after this drain, the cluster has no fault tolerance");
+    await see(page, ".dialog .warn", "while this node is stopped, the cluster has no fault tolerance");
     await page.getByRole("button", { name: "Drain the node" }).click();
     await page.getByRole("link", { name: "Cancel drain…" }).click();
     await see(page, ".dialog button", "Cancel the drain");

@@ -30,7 +30,7 @@ const (
 func statusCommand() *cli.Command {
 	flags := append([]cli.Flag{
 		&cli.BoolFlag{Name: "watch", Usage: "repeat until interrupted; with --json, print one line per report"},
-		&cli.BoolFlag{Name: "wait", Usage: "wait until all nodes are up and all replicas have caught up"},
+		&cli.BoolFlag{Name: "wait", Usage: "wait until all nodes are up, all replicas have caught up, and drains and removals have finished"},
 		&cli.DurationFlag{Name: "interval", Usage: "time between the reports of --watch and --wait", Value: statusIntervalDefault},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for each server", Value: statusTimeoutDefault}, jsonFlag(),
 	}, clientFlags()...)
@@ -54,12 +54,16 @@ func status(c *invocation) error {
 	case c.Bool("watch"):
 		return watchStatus(c, o)
 	}
-	fetch := func() (*health.Report, error) { return fetchStatus(c.ctx, o, c.Duration("timeout")) }
+	fetch := func(addrs []string) (*health.Report, error) {
+		o := o
+		o.Addrs = addrs
+		return fetchStatus(c.ctx, o, c.Duration("timeout"))
+	}
 	var report *health.Report
 	if c.Bool("wait") {
-		report, err = awaitCaughtUp(c.ctx, fetch, c.Duration("interval"), c.log)
+		report, err = awaitCaughtUp(c.ctx, outlastRemoval(o.Addrs, fetch), c.Duration("interval"), c.log)
 	} else {
-		report, err = fetch()
+		report, err = fetch(o.Addrs)
 	}
 	if err == nil {
 		err = printStatus(c, report)
@@ -83,26 +87,6 @@ func watchStatus(c *invocation, o client.Options) error {
 		}
 		if err != nil || !clock.Pause(ctx, c.Duration("interval")) {
 			return err
-		}
-	}
-}
-
-// awaitCaughtUp returns the second of two caught-up reports in a row, and logs each new reason for waiting.
-// One report is not enough, because it can rest on polls from before a restart.
-func awaitCaughtUp(ctx context.Context, fetch func() (*health.Report, error), interval time.Duration, log io.Writer) (*health.Report, error) {
-	// Release 1.1.0 does not send CaughtUp.
-	caughtUp := func(r *health.Report) bool { return r.CaughtUp || r.Verdict == health.Healthy }
-	for last := new(health.Report); ; {
-		report, err := fetch()
-		switch {
-		case err != nil || caughtUp(report) && caughtUp(last):
-			return report, err
-		case !caughtUp(report) && report.Reason != last.Reason:
-			fmt.Fprintf(log, "waiting: %s: %s\n", report.Verdict, text.Escape(report.Reason))
-		}
-		last = report
-		if !clock.Pause(ctx, interval) {
-			return nil, ctx.Err()
 		}
 	}
 }

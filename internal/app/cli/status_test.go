@@ -67,3 +67,29 @@ func TestStatusShowsTransactions(t *testing.T) {
 		}
 	}
 }
+
+// The reports have only the fields that release 1.8.0 sends.
+func TestWaitOutlastsTheRemovalOfItsServer(t *testing.T) {
+	leaving := &health.Report{Verdict: health.Healthy, ClusterID: "c", SeenBy: "a", Operations: []string{"running a backup", "removing node a"},
+		Nodes: []health.Node{{Name: "a", Address: "a:1", Status: "leaving"}, {Name: "b", Address: "b:1", Status: "active"}}}
+	foreign, done := &health.Report{Verdict: health.Healthy, ClusterID: "other"}, &health.Report{Verdict: health.Healthy, ClusterID: "c"}
+	reports := map[string][]*health.Report{"a:1": {leaving, leaving}, "b:1": {foreign, foreign, done, done}}
+	calls := 0
+	fetch := func(addrs []string) (*health.Report, error) {
+		addr := strings.Join(addrs, ",")
+		if calls++; calls > 20 {
+			return nil, errors.New("the wait does not end")
+		}
+		if len(reports[addr]) == 0 {
+			return &health.Report{Verdict: health.Unavailable, Reason: "no report"}, nil
+		}
+		next := reports[addr][0]
+		reports[addr] = reports[addr][1:]
+		return next, nil
+	}
+	var log strings.Builder
+	got, err := awaitCaughtUp(t.Context(), outlastRemoval([]string{"a:1"}, fetch), time.Nanosecond, &log)
+	if got != done || log.String() != "waiting: removing node a\nwaiting: unavailable: no report\n" {
+		t.Errorf("got %+v, %v; the log is %q", got, err, &log)
+	}
+}

@@ -67,7 +67,7 @@ func drainNode(r *request) (*action, error) {
 		}
 		a := &action{
 			Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
-			Effect: "The cluster moves the node's leaderships and then its replicas to other nodes, so that it can be stopped.",
+			Effect: "The cluster moves the node's leaderships to other nodes, and its replicas to spare nodes, so that it can be stopped.",
 			Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID}, done: func(reply) string { return "draining" },
 		}
 		if r.query.Has("off") {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -22,7 +21,7 @@ func refused(format string, args ...any) error {
 type Overview struct {
 	State   *placement.State
 	Version uint64
-	Reports placement.Reports // omits members that this node has never reached
+	Reports placement.Reports
 
 	limits placement.Limits
 }
@@ -42,7 +41,7 @@ func (s *Service) Overview(ctx context.Context) (*Overview, error) {
 // Live reports whether a node responded.
 func (o *Overview) Live(node string) bool {
 	r, ok := o.Reports[node]
-	return ok && r.Age <= o.limits.LiveWithin
+	return ok && !r.Unheard && r.Age <= o.limits.LiveWithin
 }
 
 // Replica returns a node's report of its replica, or nil if it has none or did not respond.
@@ -66,8 +65,8 @@ func (o *Overview) Leader(id uint32) (node string, report *placement.ReplicaRepo
 	return node, report
 }
 
-// Drained returns how many groups a draining node has left, and how many it had at the start.
-func (o *Overview) Drained(node string) (done, total int) {
+// Drained returns the progress of a node's drain.
+func (o *Overview) Drained(node string) placement.DrainProgress {
 	return placement.Drained(o.State, o.Reports, o.limits, node)
 }
 
@@ -78,44 +77,3 @@ func (o *Overview) CanLeave(node string) error {
 
 // DisplayName returns the display name of a node.
 func (o *Overview) DisplayName(id string) string { return o.State.DisplayName(id) }
-
-// Find returns the node with the given ID, name, or unique prefix of either. The name of a node
-// that has left matches that node until another node takes the name. It never matches as a prefix
-// of another name, so a repeated NODE LEAVE cannot remove a different node.
-func (o *Overview) Find(what string) (*placement.Node, error) {
-	if n := o.State.Node(what); n != nil {
-		return n, nil
-	}
-	whole := func(n *placement.Node) bool { return n.Name == what && n.Status != placement.Left }
-	last := o.lastLeft(what)
-	left := func(n *placement.Node) bool { return n == last }
-	begins := func(n *placement.Node) bool {
-		return strings.HasPrefix(n.ID, what) || strings.HasPrefix(n.Name, what) && n.Status != placement.Left
-	}
-	for _, fits := range []func(*placement.Node) bool{whole, left, begins} {
-		var found []*placement.Node
-		for i := range o.State.Nodes {
-			if fits(&o.State.Nodes[i]) {
-				found = append(found, &o.State.Nodes[i])
-			}
-		}
-		switch {
-		case len(found) == 1:
-			return found[0], nil
-		case len(found) > 1:
-			return nil, refused("%d nodes match, including %s and %s; give a longer name or ID", len(found), found[0].ID, found[1].ID)
-		}
-	}
-	return nil, refused("there is no such node; NODE LIST shows the nodes")
-}
-
-// lastLeft returns the node of that name that left last, or nil.
-func (o *Overview) lastLeft(name string) (last *placement.Node) {
-	for i := range o.State.Nodes {
-		n := &o.State.Nodes[i]
-		if n.Name == name && n.Status == placement.Left && (last == nil || n.Departed > last.Departed) {
-			last = n
-		}
-	}
-	return last
-}

@@ -42,7 +42,7 @@ type Config struct {
 }
 
 // Service handles the requests of operators. Its methods accept any node name that Overview.Find
-// does.
+// does, but Drain and Leave only those of Overview.FindStrictly.
 type Service struct {
 	cfg Config
 	// leadersDue returns the time from which AwaitLeaders no longer waits. Its first call sets that time.
@@ -62,8 +62,8 @@ func (s *Service) Save(context.Context) error {
 	return s.cfg.Store.Checkpoint(nil)
 }
 
-// Drain moves leaderships and then replicas off a node. With off set, it makes a draining or
-// leaving node active again.
+// Drain moves the leaderships off a node, and then the replicas that other nodes can take. With off
+// set, it makes a draining or leaving node active again.
 func (s *Service) Drain(ctx context.Context, node string, off bool) error {
 	if off {
 		return s.setStatus(ctx, node, placement.Active)
@@ -78,7 +78,7 @@ func (s *Service) Leave(ctx context.Context, node string) error {
 
 func (s *Service) setStatus(ctx context.Context, node string, status placement.NodeStatus) error {
 	_, err := s.edit(ctx, func(o *Overview) (*placement.State, error) {
-		at, err := o.Find(node)
+		at, err := o.FindStrictly(node)
 		switch {
 		case err != nil:
 			return nil, err

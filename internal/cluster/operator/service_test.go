@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -65,6 +67,60 @@ func TestFindByName(t *testing.T) {
 	}
 }
 
+func TestFindStrictly(t *testing.T) {
+	all := operator.Overview{State: &placement.State{Nodes: []placement.Node{
+		{ID: "1a", Name: "db-20", Status: placement.Active},
+		{ID: "2b", Name: "web-3.example", Status: placement.Active},
+		{ID: "34c", Name: "10.0.0.12", Status: placement.Active},
+		{ID: "5d", Name: "7", Status: placement.Active},
+	}}}
+	for what, want := range map[string]string{"db-20": "1a", "db-": "1a", "web-3": "2b", "34": "34c", "10": "34c", "7": "5d", "2b": "2b"} {
+		if n, err := all.FindStrictly(what); err != nil || n.ID != want {
+			t.Errorf("%s: %v, %v, want %s", what, n, err, want)
+		}
+	}
+	for what, candidates := range map[string]string{
+		"db-2": `"db-20" (ID 1a)`, "10.0.0.1": `"10.0.0.12" (ID 34c)`, "2": `"web-3.example" (ID 2b)`, "1": `"db-20" (ID 1a), "10.0.0.12" (ID 34c)`,
+	} {
+		_, err := all.FindStrictly(what)
+		refuses(t, err, candidates)
+	}
+}
+
+func TestDrainAndLeaveRefuseAPartOfANumber(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 2, 1, 1)
+		defer c.Close()
+		c.Tune = func(i int, cfg *node.Config) { cfg.Name = fmt.Sprint("db-", 1+19*i) }
+		c.OpenAll()
+		o := c.Nodes[0].Operator()
+		refuses(t, o.Leave(t.Context(), "db-2"), "db-20")
+		refuses(t, o.Drain(t.Context(), "db-2", false), "db-20")
+		if got := status(t, c.Nodes[0], "db-2"); got != placement.Active {
+			t.Errorf("the node is %s", got)
+		}
+	})
+}
+
+// A node that has never reached a member must still learn that it is dead, and so no spare node.
+func TestDrainFinishesBesideAMemberThatNeverAnswered(t *testing.T) {
+	longtest.SkipIfShort(t)
+	clustertest.Run(t, 4, 1, func(t *testing.T, c *clustertest.Cluster) {
+		c.Stop(3)
+		c.Stop(1)
+		c.Open(1)
+		c.WaitReady(1)
+		c.Wait(func() error { return c.Nodes[1].Operator().Drain(t.Context(), "n2", false) })
+		c.Wait(func() error {
+			if p := overview(t, c.Nodes[1]).Drained(c.Nodes[2].Stats().NodeID); p.Done < p.Total {
+				return errors.New(p.WaitsFor)
+			}
+			return nil
+		})
+	})
+}
+
 // A node is drained, reactivated, and then leaves and stops, without data loss. A request that
 // would lose a quorum is refused.
 func TestDrainAndLeave(t *testing.T) {
@@ -78,11 +134,16 @@ func TestDrainAndLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Wait(func() error {
-			if done, total := overview(t, n).Drained(c.Nodes[0].Stats().NodeID); done < total || total == 0 || c.Nodes[0].Stats().Replicas > 0 {
-				return fmt.Errorf("%d of %d drained, %d replicas left", done, total, c.Nodes[0].Stats().Replicas)
+			if p := overview(t, n).Drained(c.Nodes[0].Stats().NodeID); p.Done < p.Total || p.Total == 0 {
+				return fmt.Errorf("the drain is at %+v", p)
 			}
 			return nil
 		})
+		for id := range uint32(5) {
+			if r := c.Nodes[0].Replica(id); r == nil || r.Leads() {
+				t.Errorf("the drained node has lost its replica of group %d, or leads it", id)
+			}
+		}
 		refuses(t, n.Operator().Drain(t.Context(), "nobody", false), "no such node")
 		refuses(t, n.Operator().Drain(t.Context(), "n1", false), "one node would hold all data; run NODE DRAIN n0 OFF first")
 		if err := n.Operator().Drain(t.Context(), "n0", true); err != nil {

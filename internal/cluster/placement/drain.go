@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"kahuna/internal/op"
 )
 
 // ErrQuorum reports that a node cannot drain or leave because a group would lose its quorum.
@@ -66,16 +68,100 @@ func (v *view) canLeave(g *group, at, others int) error {
 	return nil
 }
 
-// Drained returns how many of the groups that a node had when it began to drain have left it. done
-// equals total when no group has the node as a target or as a known member. Both are 0 for a node
-// that is not draining and has no replicas.
-func Drained(s *State, r Reports, limits Limits, id string) (done, total int) {
+// tolerantVoters is the size of the smallest group that tolerates a failure.
+const tolerantVoters = 3
+
+// retainDraining raises g.least, to no more than most, so that the group retains voters on draining nodes if too few
+// other nodes exist.
+//
+// A drain must not cost fault tolerance, whether its node runs or is stopped. Three voters of which one is stopped
+// tolerate as much as two, and five as much as four. Dropping that voter would thus gain nothing during the
+// maintenance, and would leave the group short of it before, and until a whole copy has arrived afterwards. A group
+// that would be left with an even number therefore retains one voter, and none goes below three.
+//
+// The exception is a cluster with one active node, which must be able to serve alone.
+func (v *view) retainDraining(g *group, most int) {
+	// A node of 1.8.0 reports a drain as finished only once the drained node has no replica.
+	if v.s.Version < op.V9 || v.active < 2 {
+		return
+	}
+	candidates := 0
+	for _, n := range v.drains {
+		candidates += boolToInt(g.wants(n) || g.votes(n))
+	}
+	if candidates == 0 {
+		return
+	}
+	nextOdd := v.alive + 1 - v.alive%2
+	g.least = max(g.least, min(most, v.alive+candidates, max(nextOdd, tolerantVoters)))
+}
+
+// retains reports whether the draining voters of a group stay, because it may not shrink and no node could replace them.
+func (v *view) retains(g *group) bool {
+	spare := v.alive
+	for _, n := range g.wanted {
+		spare -= boolToInt(alive(&v.nodes[n]))
+	}
+	return spare == 0 && len(g.wanted) <= g.least
+}
+
+// mustEvacuate reports whether a group has a replica on a draining node that it does not retain.
+func (v *view) mustEvacuate(g *group) bool { return v.first(g.wanted, draining) >= 0 && !v.retains(g) }
+
+// DrainProgress describes how far a drain or a removal is.
+type DrainProgress struct {
+	// Total is the number of groups that the node had when it began to drain. Done of them no longer need it.
+	Done, Total int
+	// WaitsFor describes what remains. It is "" if Done equals Total.
+	WaitsFor string
+}
+
+// Drained returns the progress of a node's drain. A group no longer needs the node if it has it neither as a target
+// nor as a known member, or if it retains the node's replica and would keep serving without it. The result is zero
+// for a node that is not draining and has no replicas.
+func Drained(s *State, r Reports, limits Limits, id string) DrainProgress {
 	v := newView(s, r, 0, limits)
 	at, found := v.index[id]
 	if !found {
-		return 0, 0
+		return DrainProgress{}
 	}
 	has, _ := v.remaining()
-	total = max(s.Nodes[at].DrainTotal, has[at])
-	return total - has[at], total
+	progress := DrainProgress{Total: max(s.Nodes[at].DrainTotal, has[at])}
+	moving, blocked := has[at], 0
+	for i := range v.groups {
+		g := &v.groups[i]
+		retained := s.Nodes[at].Status == Draining && g.wants(at) && v.retains(g)
+		if !retained {
+			continue
+		}
+		moving--
+		if need := v.needs(g, at); need != "" {
+			blocked++
+			progress.WaitsFor = need
+		}
+	}
+	if moving > 0 {
+		progress.WaitsFor = "its replicas are being moved"
+	}
+	progress.Done = progress.Total - moving - blocked
+	return progress
+}
+
+// needs returns why a group that retains the replica of a draining node cannot do without it yet, or "".
+func (v *view) needs(g *group, at int) string {
+	ready := 0
+	for _, n := range g.wanted {
+		ready += boolToInt(v.nodes[n].active && g.votes(n) && g.follows(n))
+	}
+	switch {
+	case g.leader < 0:
+		return GroupName(g.id) + " has no known leader"
+	case !g.converged():
+		return "the members of " + GroupName(g.id) + " are being changed"
+	case ready < quorum(len(g.wanted)):
+		return GroupName(g.id) + " has no majority of caught-up replicas on active nodes"
+	case g.leader == at:
+		return "it still leads " + GroupName(g.id)
+	}
+	return ""
 }

@@ -17,7 +17,7 @@ type peer struct {
 type group struct {
 	id           uint32
 	want         int   // The target number of replicas, counting unreachable nodes.
-	least        int   // A draining node's replica is dropped without replacement only above this number.
+	least        int   // A draining or leaving node's replica is dropped without replacement only above this number.
 	wanted       []int // The target nodes.
 	leader       int   // The leader, or -1 if unknown.
 	conf         []peer
@@ -34,6 +34,9 @@ type group struct {
 }
 
 func (g *group) wants(node int) bool { return slices.Contains(g.wanted, node) }
+
+// surplus reports whether the group has more target nodes than it needs or retains.
+func (g *group) surplus() bool { return len(g.wanted) > max(g.want, g.least) }
 
 // measured reports whether the leader has measured the range with its current bounds.
 func (g *group) measured() bool { return g.load != nil && g.load.Measured > 0 }
@@ -58,6 +61,12 @@ func (g *group) peer(node int) *peer {
 func (g *group) votes(node int) bool {
 	p := g.peer(node)
 	return p != nil && p.voter
+}
+
+// follows reports whether a node is a live member that has caught up.
+func (g *group) follows(node int) bool {
+	p := g.peer(node)
+	return p != nil && p.live && p.caughtUp
 }
 
 // converged reports whether the configuration matches the target.

@@ -28,9 +28,9 @@ func (p *planner) trackChanges() {
 	}
 }
 
-// needsRepair reports whether a range has a replica on a dead or draining node.
+// needsRepair reports whether a range must move a replica off a dead or draining node.
 func (p *planner) needsRepair(g *group) bool {
-	return p.first(g.wanted, dead) >= 0 || p.first(g.wanted, draining) >= 0
+	return p.first(g.wanted, dead) >= 0 || p.mustEvacuate(g)
 }
 
 func (p *planner) trackMove(c *Change, g *group) {

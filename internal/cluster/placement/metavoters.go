@@ -7,6 +7,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
+const whyManyVoters = "too many voters"
+
 // metaVoters keeps the right number of live voters in the meta group, and spreads them over the zones.
 func (p *planner) metaVoters() {
 	g := p.meta()
@@ -14,20 +16,30 @@ func (p *planner) metaVoters() {
 	case !g.movable():
 	case !g.converged():
 		p.redirect(g)
-	case p.replace(g, dead, "node is dead"), p.replace(g, draining, "node is draining"):
+	case p.replace(g, dead, "node is dead"), p.replaceDraining(g):
 	case len(g.wanted) > g.least && p.first(g.wanted, draining) >= 0:
 		if p.mayShrink(g) {
-			p.dropVoter(g, draining)
+			p.dropVoter(g, draining, whyManyVoters)
 		}
+	case p.mayDropDead(g):
+		p.dropVoter(g, dead, "node is dead and no other node can take the vote")
 	case len(g.wanted) < g.want:
 		p.reassign(g, -1, "too few voters")
-	case len(g.wanted) > g.want:
-		p.dropVoter(g, anyNode)
+	case g.surplus():
+		p.dropVoter(g, anyNode, whyManyVoters)
 	case p.crowded(g):
 		p.spread(g)
 	case len(p.ranges()) == 1:
 		p.joinPartition(g, &p.groups[0])
 	}
+}
+
+// mayDropDead reports whether the meta group should give up a dead voter that no node can replace. Such a voter
+// raises the quorum and never contributes to it. Each of two sites keeps its half of the votes, because the other
+// site would otherwise commit alone.
+func (p *planner) mayDropDead(g *group) bool {
+	fewest := max(g.least, tolerantVoters, p.s.Replication)
+	return len(g.wanted) > fewest && p.first(g.wanted, dead) >= 0 && !p.activeZones.Halves(g.want)
 }
 
 // joinPartition moves a meta vote to a replica of the only partition, if that does not raise the crowding. The TSO's
@@ -37,7 +49,7 @@ func (p *planner) joinPartition(g, partition *group) {
 		return
 	}
 	for _, to := range partition.wanted {
-		if !p.mayVote(g, to, -1) || !p.follows(g, to) {
+		if !p.mayVote(g, to, -1) || !g.follows(to) {
 			continue
 		}
 		for _, from := range g.leaderLast() {
@@ -54,16 +66,16 @@ func (p *planner) mayVote(g *group, n, from int) bool {
 	return p.nodes[n].live && p.nodes[n].active && !g.wants(n) && !p.clashes(g, n, from)
 }
 
-// dropVoter removes a voter that matches is. It prefers draining nodes, then unreachable ones, then
-// crowded zones, and then followers.
-func (p *planner) dropVoter(g *group, is func(*node) bool) {
+// dropVoter removes a voter that matches is. It prefers leaving nodes, then draining ones, then unreachable
+// ones, then crowded zones, and then followers.
+func (p *planner) dropVoter(g *group, is func(*node) bool, why string) {
 	order := g.leaderLast()
 	slices.SortStableFunc(order, func(a, b int) int {
 		x, y := &p.nodes[a], &p.nodes[b]
-		return cmp.Or(cmp.Compare(boolToInt(x.active), boolToInt(y.active)), cmp.Compare(boolToInt(x.live), boolToInt(y.live)),
-			cmp.Compare(p.crowdingAt(g, b), p.crowdingAt(g, a)))
+		return cmp.Or(cmp.Compare(boolToInt(y.leaving), boolToInt(x.leaving)), cmp.Compare(boolToInt(x.active), boolToInt(y.active)),
+			cmp.Compare(boolToInt(x.live), boolToInt(y.live)), cmp.Compare(p.crowdingAt(g, b), p.crowdingAt(g, a)))
 	})
-	p.dropFirst(g, order, is, "too many voters")
+	p.dropFirst(g, order, is, why)
 }
 
 // pickVoter chooses a new voter, preferring a caught-up node and then the least crowded zone. It
@@ -71,7 +83,7 @@ func (p *planner) dropVoter(g *group, is func(*node) bool) {
 func (p *planner) pickVoter(g *group, from int) int {
 	found := -1
 	better := func(a, b int) int {
-		return cmp.Or(cmp.Compare(boolToInt(p.follows(g, b)), boolToInt(p.follows(g, a))),
+		return cmp.Or(cmp.Compare(boolToInt(g.follows(b)), boolToInt(g.follows(a))),
 			cmp.Compare(p.crowding(g, from, p.nodes[a].zone), p.crowding(g, from, p.nodes[b].zone)))
 	}
 	for i := range p.nodes {
@@ -80,11 +92,6 @@ func (p *planner) pickVoter(g *group, from int) int {
 		}
 	}
 	return found
-}
-
-func (p *planner) follows(g *group, n int) bool {
-	c := g.peer(n)
-	return c != nil && c.live && c.caughtUp
 }
 
 // removeDrained turns leaving nodes without replicas into tombstones. While some group has no known

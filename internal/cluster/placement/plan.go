@@ -12,6 +12,7 @@ import (
 //
 //   - No edit leaves a group without a live quorum, or gives a replica to a node that is not live
 //     and active.
+//   - Only a leaving node or a lower replication factor takes a group below three voters.
 //   - At most limits.ChangesAtOnce ranges and one meta voter are in flight.
 //   - A group changes by one replica at a time, and only while it has a leader and a live quorum.
 //   - A live replica on an active node moves only to spread over the zones, to prepare a merge, or to even

@@ -101,9 +101,11 @@ func TestReplicaGoesBack(t *testing.T) {
 	c = still(t, 4, 1, 3)
 	c.s = c.s.Clone()
 	c.s.MetaVoters, c.s.Ranges[0].Replicas = []string{"n00"}, []string{"n00", "n01", "n03"}
-	for _, id := range []string{"n02", "n03"} {
-		c.edit(func(s *State) error { return s.SetStatus(id, Draining) })
+	c.setStatus(Draining, "n02", "n03")
+	if got := c.plans(); !strings.Contains(got, "partition 1: n03 -> n02 ("+whyRedirect) {
+		t.Errorf("the outgoing node only drains: %s", got)
 	}
+	c.setStatus(Leaving, "n02", "n03")
 	if got := c.plans(); !strings.Contains(got, "remove replica of partition 1 on n03 ("+whyRedirect) {
 		t.Error(got)
 	}
@@ -120,12 +122,12 @@ func TestNoDuplicateAddressInGroup(t *testing.T) {
 	}
 }
 
-// A draining node keeps its replicas and its vote while the others would have no live quorum.
-func TestDrainKeepsTheQuorum(t *testing.T) {
+// A leaving node keeps its replicas and its vote while the others would have no live quorum.
+func TestRemovalKeepsTheQuorum(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.groups[1].leader, c.groups[fsm.Meta].leader = "n00", "n00"
 	c.down["n01"] = c.limits.LiveWithin + 1
-	c.edit(func(s *State) error { return s.SetStatus("n02", Draining) })
+	c.edit(func(s *State) error { return s.SetStatus("n02", Leaving) })
 	c.groups[1].at("n01").Live, c.groups[fsm.Meta].at("n01").Live = false, false
 	expect(t, "while another is silent", c.plans(), "")
 	delete(c.down, "n01")
@@ -135,11 +137,11 @@ func TestDrainKeepsTheQuorum(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForASlowDisk(t *testing.T) {
+func TestRemovalWaitsForASlowDisk(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.groups[1].leader, c.groups[fsm.Meta].leader = "n00", "n00"
 	c.conditions["n01"] = Condition{SlowDisk: true}
-	c.edit(func(s *State) error { return s.SetStatus("n02", Draining) })
+	c.edit(func(s *State) error { return s.SetStatus("n02", Leaving) })
 	expect(t, "while another disk is slow", c.plans(), "")
 	delete(c.conditions, "n01")
 	if got := c.plans(); !strings.Contains(got, "remove meta group voter on n02") || !strings.Contains(got, "remove replica of partition 1 on n02") {
@@ -343,22 +345,21 @@ func TestCanLeave(t *testing.T) {
 
 func TestDrainProgress(t *testing.T) {
 	c := still(t, 4, 12, 3)
-	done, total := Drained(c.s, c.reports(), c.limits, "n00")
-	if done != 0 || total != 10 {
-		t.Errorf("before: %d of %d", done, total)
+	if p := c.drained("n00"); p.Done != 0 || p.Total != 10 {
+		t.Errorf("before: %+v", p)
 	}
 	c.edit(func(s *State) error { return s.SetStatus("n00", Leaving) })
 	for last := -1; c.s.Node("n00").Status == Leaving; {
-		done, total := Drained(c.s, c.reports(), c.limits, "n00")
-		if done < last || total != 10 {
-			t.Fatalf("%d of %d after %d", done, total, last)
+		p := c.drained("n00")
+		if p.Done < last || p.Total != 10 {
+			t.Fatalf("%+v after %d", p, last)
 		}
-		last = done
+		last = p.Done
 		c.tick()
 		c.plan()
 	}
-	if done, total := Drained(c.s, c.reports(), c.limits, "missing"); done != 0 || total != 0 {
-		t.Error(done, total)
+	if p := c.drained("missing"); p != (DrainProgress{}) {
+		t.Error(p)
 	}
 }
 

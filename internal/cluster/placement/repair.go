@@ -51,11 +51,11 @@ func (p *planner) problem(g *group) int {
 	switch {
 	case p.first(g.wanted, dead) >= 0:
 		return hasDead
-	case p.first(g.wanted, draining) >= 0:
+	case p.mustEvacuate(g):
 		return hasDraining
 	case len(g.wanted) < g.want:
 		return hasFew
-	case len(g.wanted) > g.want:
+	case g.surplus():
 		return hasMany
 	case p.crowded(g):
 		return isCrowded
@@ -65,12 +65,14 @@ func (p *planner) problem(g *group) int {
 
 func anyNode(*node) bool    { return true }
 func dead(n *node) bool     { return n.dead }
-func draining(n *node) bool { return !n.active }
+func alive(n *node) bool    { return n.active && !n.dead }
+func leaving(n *node) bool  { return n.leaving }
+func draining(n *node) bool { return !n.active } // It includes the leaving nodes.
 
 // first returns the first of the nodes that matches is, or -1.
-func (p *planner) first(nodes []int, is func(*node) bool) int {
+func (v *view) first(nodes []int, is func(*node) bool) int {
 	for _, n := range nodes {
-		if is(&p.nodes[n]) {
+		if is(&v.nodes[n]) {
 			return n
 		}
 	}
@@ -114,13 +116,23 @@ func (p *planner) reassign(g *group, from int, why string) bool {
 	return true
 }
 
-// evacuate moves a replica off a draining node, or drops it if no other node exists to take it.
+// evacuate moves a replica off a draining node, or drops it if no other node exists to take it. Leaving nodes go
+// first, because the group may retain a replica on a node that only drains.
 func (p *planner) evacuate(g *group) bool {
-	if p.replace(g, draining, "node is draining") {
+	if p.replaceDraining(g) {
 		return true
 	}
+	if !p.mayShrink(g) {
+		return false
+	}
 	const why = "node is draining and no other node can take the replica"
-	return p.mayShrink(g) && p.dropFirst(g, g.leaderLast(), draining, why)
+	return p.dropFirst(g, g.leaderLast(), leaving, why) || p.dropFirst(g, g.leaderLast(), draining, why)
+}
+
+// replaceDraining replaces a replica on a leaving node, or else one on a draining node.
+func (p *planner) replaceDraining(g *group) bool {
+	const why = "node is draining"
+	return p.replace(g, leaving, why) || p.replace(g, draining, why)
 }
 
 // mayShrink reports whether a draining node may leave a group without a replacement. It may not while a

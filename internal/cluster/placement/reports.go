@@ -14,7 +14,7 @@ type Reports map[string]NodeReport
 type NodeReport struct {
 	Condition
 	Age       time.Duration // The time since the last response, or since the node was first polled.
-	Unheard   bool          // The node has never responded. It is not live, but can become dead.
+	Unheard   bool          // The node has responded to none of the polls that count. It is not live, but can become dead.
 	DiskUsed  int64         // Used bytes of the data directory's file system.
 	DiskFree  int64         // Free bytes. If both are 0, they are unknown.
 	OpsPerSec uint64        // The load of all its replicas.

@@ -43,6 +43,7 @@ func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.Version = op.Newest
 	c := &cluster{t: t, rnd: rand.New(rand.NewPCG(seed, 2)), s: s, limits: DefaultLimits(), down: map[string]time.Duration{},
 		groups: map[uint32]*fakeGroup{}, terms: map[uint32]uint64{}, made: map[string]int{}, sick: map[string]bool{}, used: map[uint32]bool{},
 		conditions: map[string]Condition{}}
@@ -167,6 +168,7 @@ func (c *cluster) do(decisions []Decision) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	c.checkThreeVoters(decisions, next)
 	c.s = next
 	if now := c.inFlight(); now > max(before, c.limits.ChangesAtOnce) {
 		c.t.Fatalf("%d ranges in flight: %v", now, decisions)
@@ -186,6 +188,30 @@ func (c *cluster) do(decisions []Decision) {
 			c.checkQuorum(decision, c.s.Ranges[indexes[decision.Range]].Replicas)
 		}
 		c.checkDecision(decision)
+	}
+}
+
+// checkThreeVoters fails if a decision takes a group from three voters to two although no voter is leaving, the
+// replication factor is at least three, and the cluster is not being reduced to one node.
+func (c *cluster) checkThreeVoters(decisions []Decision, next *State) {
+	for _, d := range decisions {
+		if d.Kind != SetReplicas && d.Kind != SetMetaVoters || next.Version < op.V9 {
+			continue
+		}
+		after, voters, excused := next.MetaVoters, 0, next.Replication < 3 || next.ActiveNodes() < 2
+		if d.Kind == SetReplicas {
+			after = next.FindRange(d.Range).Replicas
+		}
+		for _, m := range c.groups[d.Range].conf {
+			voters += boolToInt(m.Voter)
+			excused = excused || m.Voter && next.Node(m.ID).Status == Leaving
+		}
+		if d.To != "" || excused || next.Node(d.From).Status == Leaving {
+			continue
+		}
+		if voters >= 3 && len(after) < 3 {
+			c.t.Fatalf("%v leaves the voters %v", d, after)
+		}
 	}
 }
 
@@ -267,7 +293,9 @@ func (c *cluster) counts() (replicas, leads map[string]int) {
 	}
 	for i := range c.s.Ranges {
 		for _, id := range c.s.Ranges[i].Replicas {
-			replicas[id]++
+			if _, counted := replicas[id]; counted {
+				replicas[id]++
+			}
 		}
 		leads[c.groups[c.s.Ranges[i].ID].leader]++
 	}
@@ -290,17 +318,28 @@ func (c *cluster) checkEnd() {
 	active := 0
 	for i := range c.s.Nodes {
 		active += boolToInt(c.s.Nodes[i].Status == Active)
-		if n := &c.s.Nodes[i]; n.Status == Leaving || n.Status == Draining && c.s.groupsOf(n.ID) > 0 {
+		if n := &c.s.Nodes[i]; n.Status == Leaving || n.Status == Draining && c.drained(n.ID).WaitsFor != "" {
 			c.t.Logf("meta %+v, group 1 %+v, range %+v, nodes %+v, RF %d, down %v", c.groups[fsm.Meta], c.groups[1], c.s.Ranges[0], c.s.Nodes, c.s.Replication, c.down)
 			c.t.Fatalf("%s is %s and wanted by %d groups", n.ID, n.Status, c.s.groupsOf(n.ID))
 		}
 	}
-	if want := odd(min(active, metaVotersBase)); len(c.s.MetaVoters) != want {
+	// A group of an even number of active nodes may retain one draining voter.
+	hasSize := func(voters []string, want, most int) bool {
+		onActive := 0
+		for _, id := range voters {
+			onActive += boolToInt(c.s.Node(id).Status == Active)
+		}
+		if onActive == len(voters) {
+			return onActive == want
+		}
+		return onActive == active && active%2 == 0 && len(voters) == active+1 && len(voters) <= most
+	}
+	if want := odd(min(active, metaVotersBase)); !hasSize(c.s.MetaVoters, want, tolerantVoters) {
 		c.t.Fatalf("%d meta voters, and not %d", len(c.s.MetaVoters), want)
 	}
 	for i := range c.s.Ranges {
-		if r := &c.s.Ranges[i]; len(r.Replicas) != min(active, c.s.Replication) {
-			c.t.Fatalf("range %d has the replicas %v of %d nodes", r.ID, r.Replicas, active)
+		if r := &c.s.Ranges[i]; !hasSize(r.Replicas, min(active, c.s.Replication), c.s.Replication) {
+			c.t.Fatalf("range %d has the replicas %v with factor %d and the nodes %+v", r.ID, r.Replicas, c.s.Replication, c.s.Nodes)
 		}
 	}
 	replicas, leads := c.counts()

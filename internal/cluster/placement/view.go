@@ -15,6 +15,8 @@ type view struct {
 	groupIndex  map[uint32]int // Indexes in groups by ID.
 	usable      int            // The number of live, active nodes.
 	active      int            // The number of active nodes, live or not.
+	alive       int            // The number of active nodes that are not dead.
+	drains      []int          // The nodes whose status is Draining.
 	unmeasured  bool           // Some live node has reported no complete Workload.
 	routing     bool           // Some live node reports Pressure.RoutingClients.
 	limitOps    uint64         // The least Pressure.LimitOpsPerSec that a live node reports, or 0.
@@ -32,6 +34,7 @@ type node struct {
 	live         bool
 	dead         bool
 	active       bool // The node accepts replicas if it is live.
+	leaving      bool
 	left         bool
 	zone         int
 	addr         string
@@ -66,10 +69,14 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		for j := range report.Replicas {
 			own += boolToInt(report.Replicas[j].Range != fsm.Meta)
 		}
-		v.nodes[i] = node{id: n.ID, zone: z, addr: n.PeerAddr, reported: own, active: n.Status == Active, left: n.Status == Left,
+		v.nodes[i] = node{id: n.ID, zone: z, addr: n.PeerAddr, reported: own,
+			active: n.Status == Active, leaving: n.Status == Leaving, left: n.Status == Left,
 			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(),
 			rank: s.Rank(n.ID, report.Condition), slowDisk: report.SlowDisk, slowSyncs: report.SyncTime > SlowSync}
 		v.active += boolToInt(v.nodes[i].active)
+		if n.Status == Draining {
+			v.drains = append(v.drains, i)
+		}
 		if v.nodes[i].live && !v.nodes[i].left {
 			v.nodes[i].opsPerSec, v.nodes[i].workload = report.OpsPerSec, report.Workload
 			v.addWorkload(report.Workload)
@@ -142,10 +149,10 @@ func (v *view) addGroups(r Reports) {
 	v.groupIndex = v.s.rangeIndexes()
 	v.groupIndex[fsm.Meta] = len(v.s.Ranges)
 	reports := v.bestReports(r)
-	alive, aliveZones := 0, ZoneSizes{}
+	aliveZones := ZoneSizes{}
 	for i := range v.nodes {
-		if v.nodes[i].active && !v.nodes[i].dead {
-			alive++
+		if alive(&v.nodes[i]) {
+			v.alive++
 			aliveZones[v.s.Nodes[i].Zone]++
 		}
 	}
@@ -171,10 +178,12 @@ func (v *view) addGroups(r Reports) {
 	for i := range v.s.Ranges {
 		r := &v.s.Ranges[i]
 		want := v.s.Wanted(r)
-		add(&v.groups[i], r.ID, min(want, v.active), min(want, alive), r.Replicas)
+		add(&v.groups[i], r.ID, min(want, v.active), min(want, v.alive), r.Replicas)
+		v.retainDraining(&v.groups[i], want)
 	}
 	voters := v.s.metaVotersFor(v.activeZones)
 	add(v.meta(), fsm.Meta, voters, min(voters, v.s.metaVotersFor(aliveZones)), v.s.MetaVoters)
+	v.retainDraining(v.meta(), tolerantVoters)
 }
 
 func (v *view) indexOf(id string) int {

@@ -7,14 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
 
 // inZones returns a settled cluster whose nodes have joined one at a time. Each letter of zones is the zone of a node.
 func inZones(t testing.TB, seed uint64, zones string, partitions, replication int) *cluster {
 	c := newCluster(t, seed, 1, 0, partitions, replication)
-	c.s.Version, c.s.Nodes[0].Zone = op.Newest, zones[:1]
+	c.s.Nodes[0].Zone = zones[:1]
 	for i, zone := range zones[1:] {
 		id := fmt.Sprintf("n%02d", i+1)
 		c.edit(func(s *State) error { return s.Join(Node{ID: id, PeerAddr: "addr-" + id, Zone: string(zone)}) })

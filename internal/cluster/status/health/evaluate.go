@@ -18,6 +18,7 @@ type view struct {
 	state  *placement.State
 	groups []nodestatus.Group // the meta group, then one for each of state.Ranges
 	nodes  map[string]*Node   // the members by ID, with Up, SilentMilli and Resources set
+	dead   map[string]bool    // the members that have been down for node-dead-after-ms
 }
 
 // evaluate derives a report from the view.
@@ -31,6 +32,7 @@ func (v *view) evaluate() *Report {
 		r.FaultTolerance = min(r.FaultTolerance, v.groups[i].FaultTolerance())
 		v.countReplicas(i)
 	}
+	v.measureDrains()
 	for id, n := range v.nodes {
 		member := v.state.Node(id)
 		n.ID, n.Name, n.Zone, n.Address = id, v.state.DisplayName(id), member.Zone, member.ClientAddr
@@ -55,7 +57,8 @@ func hasQuorum(g *nodestatus.Group) bool {
 // assigned returns the nodes that should hold the i-th group, and the configured number of them.
 func (v *view) assigned(i int) (nodes []string, wanted int) {
 	if i == 0 {
-		return v.state.MetaVoters, len(v.state.MetaVoters)
+		// The planner assigns the voters of the meta group one at a time.
+		return v.state.MetaVoters, max(len(v.state.MetaVoters), min(3, v.state.WantedMetaVoters()))
 	}
 	r := &v.state.Ranges[i-1]
 	return r.Replicas, v.state.Wanted(r)
@@ -196,18 +199,22 @@ func (v *view) verdict(r *Report) (Verdict, string) {
 }
 
 // lacksOnlyNodes reports whether all nodes work, and every group has as many caught-up replicas as the
-// number of nodes allows.
+// number of nodes allows. A drained node may be down.
 func (v *view) lacksOnlyNodes() bool {
 	for id, n := range v.nodes {
 		if n.WritesRefused || !n.Up && !v.drained(id) {
 			return false
 		}
 	}
+	awaited := func(voter nodestatus.Voter) bool {
+		n := v.nodes[voter.Node]
+		inMaintenance := n != nil && n.Drained && !n.Up
+		return !voter.CaughtUp && !inMaintenance
+	}
 	for i := range v.groups {
 		_, wanted := v.assigned(i)
 		voters := v.groups[i].Voters
-		if len(voters) < min(wanted, v.state.ActiveNodes()) ||
-			slices.ContainsFunc(voters, func(voter nodestatus.Voter) bool { return !voter.Reachable || !voter.CaughtUp }) {
+		if len(voters) < min(wanted, v.state.ActiveNodes()) || slices.ContainsFunc(voters, awaited) {
 			return false
 		}
 	}
@@ -230,11 +237,6 @@ func nodesWhere(r *Report, match func(*Node) bool) (names []string) {
 		}
 	}
 	return names
-}
-
-// drained reports whether a node is draining or leaving and is assigned no group.
-func (v *view) drained(id string) bool {
-	return v.state.Node(id).Status != placement.Active && v.nodes[id].Replicas == 0 && !slices.Contains(v.state.MetaVoters, id)
 }
 
 // clockOffsetMaxMilli is the clock offset above which the report warns. It leaves room for the network
@@ -292,7 +294,11 @@ func (v *view) warn(r *Report) {
 	r.Warnings = append(r.Warnings, r.diskWarnings()...)
 	r.Warnings = append(r.Warnings, v.zoneWarnings(r)...)
 	r.Warnings = append(r.Warnings, r.clientWarnings()...)
-	active := v.state.ActiveNodes()
+	dead := nodesWhere(r, func(n *Node) bool { return v.dead[n.ID] && n.Status == placement.Active.String() })
+	if len(dead) > 0 && !r.Stale {
+		add("down for longer than node-dead-after-ms: %s; remove each node that will not return, as with NODE LEAVE %s", text.List(dead), dead[0])
+	}
+	active := v.state.ActiveNodes() - len(dead)
 	if factor := min(active-1+active%2, 5); factor/2 > (v.state.Replication-1)/2 && v.suitsZones(factor) {
 		add("%d nodes could tolerate the loss of %d, but replication-factor is %d; run CONFIG SET replication-factor %d",
 			active, factor/2, v.state.Replication, factor)
@@ -347,9 +353,9 @@ func (v *view) operations(r *Report) []string {
 	}
 	for _, id := range v.state.Members() {
 		if n := v.state.Node(id); n.Status == placement.Leaving && !v.replaced(id) {
-			all = append(all, "removing node "+v.state.DisplayName(id))
-		} else if n.Status == placement.Draining && v.holdsGroups(id) {
-			all = append(all, "draining node "+v.state.DisplayName(id))
+			all = append(all, removingNode+v.state.DisplayName(id))
+		} else if n.Status == placement.Draining && !v.nodes[id].Drained {
+			all = append(all, drainingNode+v.state.DisplayName(id))
 		}
 	}
 	for _, c := range v.state.Changes {
@@ -363,13 +369,6 @@ func (v *view) operations(r *Report) []string {
 		}
 	}
 	return all
-}
-
-// holdsGroups reports whether a node is still a voter of some group.
-func (v *view) holdsGroups(id string) bool {
-	return slices.ContainsFunc(v.groups, func(g nodestatus.Group) bool {
-		return slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return voter.Node == id })
-	})
 }
 
 func describeMove(s *placement.State, id uint32, from, to string) string {

@@ -34,7 +34,8 @@ func (r *Report) NextStep() string {
 		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
 			"(runbook: KahunaUnavailable)."
 	case down != "" && !lacksNodes: // With lacksNodes, only drained nodes can be down.
-		return "Restart " + down + ", or replace what will not return. Do not stop another node meanwhile (runbook: KahunaNodeDown)."
+		return "Restart " + down + ", or replace what will not return and remove it with NODE LEAVE. " +
+			"Do not stop another node meanwhile (runbook: KahunaNodeDown)."
 	case len(r.BrokenLinks) > 0:
 		l := r.BrokenLinks[0]
 		meanwhile := "Keep " + l.Relay + " running meanwhile"

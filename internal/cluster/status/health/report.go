@@ -1,6 +1,8 @@
 package health
 
 import (
+	"strings"
+
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/status/nodestatus"
 )
@@ -40,7 +42,7 @@ type Report struct {
 	// ZoneTolerance is what the loss of a zone would cost.
 	ZoneTolerance nodestatus.ZoneTolerance `json:"zone_tolerance,omitzero"`
 	// CaughtUp is set if all nodes are up, and all replicas for which there are nodes have caught up. If
-	// such a cluster is degraded, it stays so until an operator acts. It is not set while broken links
+	// such a cluster is degraded, it stays so until an operator acts. Drained nodes may be down. It is not set while broken links
 	// leave no fault tolerance.
 	CaughtUp bool `json:"caught_up"`
 
@@ -97,6 +99,10 @@ type Node struct {
 	Up      bool   `json:"up"`
 	// Replaced is set if another member has taken over the peer address, usually with an empty disk.
 	Replaced bool `json:"replaced,omitempty"`
+	// Drained is set if a draining node may be stopped. It can still hold replicas that no other node could take.
+	Drained bool `json:"drained,omitempty"`
+	// GroupsLeft is the number of groups that still need a draining or leaving node.
+	GroupsLeft int `json:"groups_left,omitempty"`
 	// SilentMilli is the time since a node that is down last responded, or 0 if that is unknown.
 	SilentMilli int64  `json:"silent_ms"`
 	Leaders     int    `json:"leaders"`
@@ -197,6 +203,15 @@ func (r *Report) Degrade(problem string) {
 	}
 }
 
+// Pending describes what must end before an operator stops another node, or returns "". kahuna status --wait waits for it.
+func (r *Report) Pending() string {
+	var reasons []string
+	if !r.CaughtUp && r.Verdict != Healthy { // Release 1.1.0 does not send CaughtUp.
+		reasons = append(reasons, string(r.Verdict)+": "+r.Reason)
+	}
+	return strings.Join(append(reasons, r.departures()...), "; ")
+}
+
 // NodesDown returns the names of the nodes that are down and have not been replaced.
 func (r *Report) NodesDown() []string {
 	return nodesWhere(r, func(n *Node) bool { return !n.Up && !n.Replaced })
@@ -238,7 +253,7 @@ func (r *Report) Staleness() string {
 	return r.SeenBy + " cannot reach a majority; its lists of nodes and partitions were last confirmed " + age
 }
 
-// State describes whether the node is up and whether it is draining or leaving.
+// State describes whether the node is up and whether it is draining, drained or leaving.
 func (n *Node) State() string {
 	if n.Replaced {
 		return n.Status
@@ -256,7 +271,10 @@ func (n *Node) State() string {
 	case n.SilentMilli > 0:
 		state = "down for " + text.Millis(n.SilentMilli)
 	}
-	if n.Status != "active" {
+	switch {
+	case n.Drained:
+		state += ", drained"
+	case n.Status != "active":
 		state += ", " + n.Status
 	}
 	return state

@@ -158,11 +158,7 @@ func (v *view) describeLack(voters int, lacking []string) string {
 // attainable returns how many voters the i-th group will have with the current nodes.
 func (v *view) attainable(i int) int {
 	_, wanted := v.assigned(i)
-	active := v.state.ActiveNodes()
-	if i == 0 {
-		wanted = max(wanted, min(3, v.state.WantedMetaVoters())) // The planner assigns the voters of the meta group one at a time.
-	}
-	return min(wanted, active)
+	return min(wanted, v.state.ActiveNodes())
 }
 
 // CheckCaughtUp returns an error while some group tolerates fewer failures because of this node: its

@@ -200,12 +200,13 @@ func (s *Service) view(up func(node string) bool) *view {
 	if state == nil || len(state.Ranges) == 0 {
 		return nil
 	}
-	v := &view{state: markReplaced(state), nodes: map[string]*Node{}}
+	v := &view{state: markReplaced(state), nodes: map[string]*Node{}, dead: map[string]bool{}}
 	for _, id := range state.Members() {
 		n := &Node{Up: id == s.deps.NodeID || up(id)}
 		if ago, ok := s.deps.Status.LastSeen(id); ok && !n.Up {
 			n.SilentMilli = max(1, ago.Milliseconds())
 		}
+		v.dead[id] = !n.Up && s.deps.Status.Dead(id)
 		condition := s.deps.Status.Condition(id)
 		n.SlowDisk, n.SyncMilli, n.WritesRefused = condition.SlowDisk, condition.SyncTime.Milliseconds(), condition.DiskFull
 		n.Stalled = condition.Stalled

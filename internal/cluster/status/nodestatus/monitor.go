@@ -177,6 +177,18 @@ func (m *Monitor) LastSeen(node string) (ago time.Duration, ok bool) {
 	return m.cfg.Clock.Mono() - max(seen.at, seen.reported), polled || seen.reported > 0
 }
 
+// silence returns the time since a node last responded or, if it never has, for which its polls have failed.
+func (m *Monitor) silence(node string) time.Duration {
+	if ago, ok := m.LastSeen(node); ok {
+		return ago
+	}
+	seen, _ := m.cache.get(node)
+	return time.Duration(seen.failures) * PollInterval
+}
+
+// Dead reports whether another node has been silent for so long that the planner replaces its replicas.
+func (m *Monitor) Dead(node string) bool { return m.silence(node) >= m.cfg.Limits.DeadAfter }
+
 // Unreachable reports whether a node has stopped responding to this node's own polls. The placement of
 // replicas does not depend on the result.
 func (m *Monitor) Unreachable(node string) bool {
@@ -267,28 +279,24 @@ func (m *Monitor) FetchAll(ctx context.Context, s *placement.State) placement.Re
 	var mu sync.Mutex
 	reports := placement.Reports{}
 	CallEach(ctx, s.Members(), func(ctx context.Context, id string) bool {
-		report, ok := m.fetchReport(ctx, id)
+		report := m.fetchReport(ctx, id)
 		mu.Lock()
 		defer mu.Unlock()
-		if ok {
-			reports[id] = report
-		}
-		return ok
+		reports[id] = report
+		return true
 	})
 	return reports
 }
 
-// fetchReport requests a node's full status. If the node does not respond, the report has only an
-// age, and ok reports whether the node has ever responded.
-func (m *Monitor) fetchReport(ctx context.Context, id string) (r placement.NodeReport, ok bool) {
+// fetchReport requests a node's full status. If the node does not respond, the report has only an age.
+func (m *Monitor) fetchReport(ctx context.Context, id string) placement.NodeReport {
 	if id == m.cfg.NodeID {
-		return m.Local(true), true
+		return m.Local(true)
 	}
 	if status := newPeerStatus(); m.fetch(ctx, id, status) == nil {
-		return status.report(m.cfg.Clock.Mono()), true
+		return status.report(m.cfg.Clock.Mono())
 	}
-	seen, ok := m.cache.get(id)
-	return placement.NodeReport{Age: max(m.cfg.Clock.Mono()-seen.at, m.cfg.Limits.LiveWithin+1)}, ok
+	return placement.NodeReport{Age: m.silence(id), Unheard: true}
 }
 
 // Members returns the members of a replica's group, with their liveness and progress.

@@ -1,0 +1,156 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+func (c *cluster) setStatus(status NodeStatus, ids ...string) {
+	for _, id := range ids {
+		c.edit(func(s *State) error { return s.SetStatus(id, status) })
+	}
+}
+
+func (c *cluster) drained(id string) DrainProgress { return Drained(c.s, c.reports(), c.limits, id) }
+
+// sizes returns the numbers of target voters of the meta group and of partition 1.
+func (c *cluster) sizes() string { return fmt.Sprint(len(c.s.MetaVoters), len(c.s.Ranges[0].Replicas)) }
+
+func TestVotersAfterADrain(t *testing.T) {
+	for _, tc := range []struct {
+		name               string
+		nodes, replication int
+		drain, leave       []string
+		want               string
+	}{
+		{"one of three", 3, 3, []string{"n00"}, nil, "3 3"},
+		{"one of four", 4, 3, []string{"n00"}, nil, "3 3"},
+		{"two of four", 4, 3, []string{"n00", "n01"}, nil, "3 3"},
+		{"three of five", 5, 3, []string{"n00", "n01", "n02"}, nil, "3 3"},
+		{"one of five replicas", 5, 5, []string{"n00"}, nil, "3 5"},
+		{"two of five replicas", 5, 5, []string{"n00", "n01"}, nil, "3 3"},
+		{"one of four replicas", 4, 4, []string{"n00"}, nil, "3 3"},
+		{"a lower factor", 3, 2, []string{"n00"}, nil, "3 2"},
+		{"one of two", 2, 3, []string{"n00"}, nil, "1 1"},
+		{"all but one", 3, 1, []string{"n00", "n01"}, nil, "1 1"},
+		{"a removal", 3, 3, nil, []string{"n00"}, "1 2"},
+		{"the leaving node gets the spare one", 4, 3, []string{"n01"}, []string{"n02"}, "3 3"},
+		{"the leaving node is dropped", 4, 4, []string{"n01"}, []string{"n02"}, "3 3"},
+	} {
+		c := still(t, tc.nodes, 1, tc.replication)
+		c.setStatus(Draining, tc.drain...)
+		c.setStatus(Leaving, tc.leave...)
+		c.settle()
+		expect(t, tc.name, c.sizes(), tc.want)
+		for _, id := range tc.drain {
+			if p := c.drained(id); p.Done != p.Total || p.WaitsFor != "" {
+				t.Errorf("%s: the drain of %s is at %+v", tc.name, id, p)
+			}
+		}
+		for _, id := range tc.leave {
+			expect(t, tc.name, c.s.Node(id).Status.String(), "left")
+		}
+	}
+}
+
+// A node of the previous release would never report a drain that retains replicas as finished.
+func TestDrainDropsReplicasBeforeVersion9(t *testing.T) {
+	c := still(t, 3, 1, 3)
+	c.s.Version = op.V8
+	c.setStatus(Draining, "n00")
+	c.settle()
+	expect(t, "voters", c.sizes(), "1 2")
+}
+
+func TestRetainedReplicaMovesToANewNode(t *testing.T) {
+	c := still(t, 3, 1, 3)
+	c.setStatus(Draining, "n00")
+	c.settle()
+	c.join("")
+	expect(t, "with a spare node", c.drained("n00").WaitsFor, "its replicas are being moved")
+	c.settle()
+	if groups := c.s.groupsOf("n00"); groups > 0 || c.sizes() != "3 3" {
+		t.Errorf("the drained node is in %d groups, which have %s voters", groups, c.sizes())
+	}
+}
+
+// A spare node that is unreachable may return, so the drain waits for it until it is dead.
+func TestDrainWaitsForAnUnreachableSpareNode(t *testing.T) {
+	c := still(t, 4, 1, 3)
+	c.down["n03"] = time.Minute
+	c.setStatus(Draining, "n00")
+	c.tick()
+	if p := c.drained("n00"); p.Done > 0 {
+		t.Errorf("beside an unreachable node: %+v", p)
+	}
+	c.down["n03"] = time.Hour
+	c.settle()
+	if p := c.drained("n00"); p.Done != p.Total || c.sizes() != "3 3" {
+		t.Errorf("beside a dead node: %+v with %s voters", p, c.sizes())
+	}
+}
+
+func TestRetainedNodeIsDrainedOnlyIfItMayStop(t *testing.T) {
+	for want, change := range map[string]func(c *cluster, g *fakeGroup){
+		"":                             func(c *cluster, _ *fakeGroup) { c.down["n00"] = time.Hour },
+		"it still leads partition 1":   func(_ *cluster, g *fakeGroup) { g.leader = "n00" },
+		"has no known leader":          func(_ *cluster, g *fakeGroup) { g.leader = "" },
+		"are being changed":            func(_ *cluster, g *fakeGroup) { g.conf = append(g.conf, Member{ID: "gone", Voter: true}) },
+		"has no majority of caught-up": func(_ *cluster, g *fakeGroup) { g.leader, g.at("n02").CaughtUp = "n01", false },
+	} {
+		c := still(t, 3, 1, 3)
+		c.setStatus(Draining, "n00")
+		c.settle()
+		change(c, c.groups[1])
+		p := c.drained("n00")
+		if !strings.Contains(p.WaitsFor, want) || p.Total != 2 || p.Total-p.Done != boolToInt(want != "") {
+			t.Errorf("got %+v, want it to wait for %q", p, want)
+		}
+	}
+}
+
+func TestRetainedReplicaBlocksNoSplit(t *testing.T) {
+	c := still(t, 3, 1, 3)
+	c.setStatus(Draining, "n00")
+	c.settle()
+	next, err := Apply(c.s, []Decision{{Kind: Split, Range: 1, At: op.Position{Slot: 100}}}, c.now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.s = next
+	expect(t, "during the split", c.plans(), "")
+}
+
+func TestDeadMemberLosesItsMetaVote(t *testing.T) {
+	for _, tc := range []struct {
+		zones       string
+		replication int
+		dead        []string
+		want        int
+	}{
+		{"aaaaa", 3, []string{"n00"}, 4},
+		{"aaaaa", 3, []string{"n00", "n01"}, 3},
+		{"aaaaa", 4, []string{"n00", "n01"}, 4},
+		{"aaaaa", 5, []string{"n00", "n01"}, 5},
+		{"aaa", 1, []string{"n02"}, 3},
+		{"aabb", 2, []string{"n00"}, 4},
+	} {
+		c := inZones(t, 1, tc.zones, 1, tc.replication)
+		before := len(c.s.MetaVoters)
+		c.outage(func(n *Node) bool { return slices.Contains(tc.dead, n.ID) })
+		if len(c.s.MetaVoters) != tc.want {
+			t.Errorf("%+v: the voters are %v", tc, c.s.MetaVoters)
+		}
+		clear(c.down)
+		c.settle()
+		if len(c.s.MetaVoters) != before || !c.groups[fsm.Meta].reached(c.s.MetaGoal()) {
+			t.Errorf("%+v: after the return, the voters are %v", tc, c.s.MetaVoters)
+		}
+	}
+}
