@@ -109,7 +109,7 @@ func (w *world) awaitPipelined(n int) error {
 
 // pauseInBatches makes a node's state machines sleep after each write to their caches. A batch otherwise
 // takes no virtual time, so almost no read would see its intermediate states.
-func pauseInBatches(cfg *node.Config) {
+func pauseInBatches(_ int, cfg *node.Config) {
 	cfg.Partition.Caches = fsm.NewCaches(0, 0)
 	cfg.Partition.Caches.AfterWrite = func() { time.Sleep(applyPause) }
 }

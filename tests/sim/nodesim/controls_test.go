@@ -133,6 +133,16 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 			"op.Result{}, fmt.Errorf(\"%w at %v\", partition.ErrNotLeader, until)", "TestLockChanges", "no request explains the grant"},
 		"commit does not check its holds": {"txn/commit/validate.go", "len(holds) == 0", "true", "TestAssertions", "outside the hold"},
 		"abandoned wait keeps its lock":   {"locks/barrier.go", "o.Since < barrier.TS", "false", "TestLockChanges", "has the lasting hold"},
+		"drain goes below three voters": {"internal/cluster/placement/drain.go", "v.s.Version < op.V9 ||", "v.s.Version <= op.V9 ||", "TestOperator$",
+			"the cluster has not served"},
+		"voter is removed beside a hung disk": {"raftgroup/membership.go", "case 2*stored > remaining:", "case true:", "TestOperator$",
+			"the cluster has not served"},
+		"dead member keeps its vote": {"internal/cluster/placement/metavoters.go", "case p.mayDropDead(g):", "case false:", "TestOperator$",
+			"until the cluster tolerates a failure"},
+		"corrected address is not announced": {"internal/cluster/membership/watch.go", "\tm.tellMembers(ctx)\n", "", "TestOperator$",
+			"until kahuna status --wait returns"},
+		"wait ends during a removal": {"internal/cluster/status/health/report.go", "append(reasons, r.departures()...)", "reasons", "TestOperator$",
+			"the cluster has not served"},
 	} {
 		t.Run(bug, func(t *testing.T) {
 			overlay := overlayReplacing(t, filepath.Join("../../..", fix.file), fix.code, fix.instead)

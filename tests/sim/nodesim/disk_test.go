@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +23,7 @@ type disk struct {
 	least, more time.Duration     // a sync takes least and a random part of more
 	synced      map[string][]byte // the durable content of each segment, by file name
 	syncing     map[string]bool
+	hung        atomic.Bool // no sync returns while it is set
 }
 
 func newDisk(seed uint64) *disk {
@@ -42,6 +44,9 @@ func (d *disk) sync(f *os.File) error {
 	d.syncing[name] = true
 	d.mu.Unlock()
 	time.Sleep(took)
+	for d.hung.Load() {
+		time.Sleep(100 * time.Millisecond)
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.syncing, name)

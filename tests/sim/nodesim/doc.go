@@ -8,11 +8,15 @@
 // the servers' RESP sessions, and are the only runs of -short. Every run records requests between
 // nodes, and delivers them late.
 //
+// TestOperator has three to seven servers, whose members change. It follows the procedures of the manual while one
+// node fails, and bounds the time for which a partition does not serve.
+//
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seeds 50
 //	go test ./tests/sim/nodesim -run 'TestNodes$' -seed 17
 //	go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -fake-seeds 3000
 //	go test ./tests/sim/nodesim -run TestContention -contention-seeds 300
 //	go test ./tests/sim/nodesim -run TestLockChanges -lock-seeds 300
+//	go test ./tests/sim/nodesim -run 'TestOperator$' -operator-seeds 200 -timeout 2h
 //
 // The seed determines the faults and the choices of the clients and the network, but not goroutine
 // scheduling. Repeat a failing seed with -count.

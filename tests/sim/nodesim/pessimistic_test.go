@@ -116,7 +116,7 @@ func onHealthyClusters(t *testing.T, writerWait time.Duration, test func(t *test
 		t.Run(name, func(t *testing.T) {
 			dir := disktest.Dir(t)
 			synctest.Test(t, func(t *testing.T) {
-				tune := func(cfg *node.Config) { cfg.Router.WriterWait = writerWait }
+				tune := func(_ int, cfg *node.Config) { cfg.Router.WriterWait = writerWait }
 				w := newWorld(t, dir, seed, worldOptions{groups: &fakegroup.Options{}, sessions: true, tune: tune})
 				defer w.close()
 				w.late.drain()

@@ -104,7 +104,7 @@ type worldOptions struct {
 	invertHint func() bool
 	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
 	sessions bool
-	tune     func(*node.Config) // may be nil
+	tune     func(i int, cfg *node.Config) // may be nil
 }
 
 // isDistant reports whether the nodes of a run over Raft are so far apart that their messages overlap.
@@ -142,6 +142,18 @@ func newWorld(t *testing.T, dir string, seed uint64, o worldOptions) *world {
 	return w
 }
 
+// addMachine makes room for another node, and returns its number. The node does not run yet.
+func (w *world) addMachine() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	i := w.size
+	w.size++
+	w.Nodes, w.instances, w.servers = append(w.Nodes, nil), append(w.instances, nil), append(w.servers, nil)
+	w.clocks, w.dirs = append(w.clocks, clustertest.Clock()), append(w.dirs, filepath.Join(w.dir, fmt.Sprint(i)))
+	w.disks, w.boots = append(w.disks, nil), append(w.boots, 0)
+	return i
+}
+
 // configure adjusts the configuration of a node that is about to open.
 func (w *world) configure(i int, cfg *node.Config, o worldOptions) {
 	w.disks[i] = newDisk(w.rng.Uint64())
@@ -164,7 +176,7 @@ func (w *world) configure(i int, cfg *node.Config, o worldOptions) {
 		w.servers[i] = daemon.Embed(settings, cfg)
 	}
 	if o.tune != nil {
-		o.tune(cfg)
+		o.tune(i, cfg)
 	}
 }
 
@@ -268,7 +280,7 @@ func (w *world) crash(i int, power bool) {
 	}
 	w.load.Count("kills", 1)
 	w.disks[i].setSyncTime(0, syncTime) // The restart waits until this instance is closed.
-	w.Net.Down(clustertest.Address(i))
+	w.Net.Down(w.PeerAddress(i))
 	if w.fabric != nil {
 		w.fabric.Kill(w.ids[i])
 	}
