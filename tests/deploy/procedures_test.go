@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kahuna/internal/base/testutil/longtest"
+	"kahuna/tests/framework"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -99,6 +100,46 @@ func TestGrowProcedure(t *testing.T) {
 	}
 	awaitReply(t, added, "fault_tolerance:1", "INFO", "cluster")
 	awaitReply(t, added, "one node", "GET", "written-by")
+}
+
+// One machine is replaced with the documented hook, and one fails. The cluster then survives another failure.
+func TestAutoscalingProcedure(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 5)
+	steps := docrun.Blocks(t, page("scale.md"), "Replace machines in an autoscaling group", 2)
+	var nodes []*framework.Process
+	launch := func(settings string) {
+		p, _ := s.shells[len(nodes)].Start(s.start + settings)
+		nodes = append(nodes, p)
+	}
+	replace := func() {
+		launch(" --bootstrap-expect 0 --join " + s.addr(2, "6381"))
+		awaitReply(t, s.client(len(nodes)-1, s.password), "OK", "SET", "k", "kept")
+	}
+	// follow runs the two commands of a step on a machine, and repeats the first as the page says.
+	follow := func(machine int, step string) {
+		leave, wait, _ := strings.Cut(step, "\n")
+		await(t, func() error {
+			_, err := s.shells[machine].Try(leave)
+			return err
+		})
+		if out := s.shells[machine].Run(wait); !strings.Contains(out, "healthy: 3 nodes up") {
+			t.Fatalf("the wait ended with %s", out)
+		}
+	}
+	for range 3 {
+		launch("")
+	}
+	s.checkAll(t)
+	replace()
+	follow(0, strings.ReplaceAll(steps[0], "$(hostname)", "n1"))
+	nodes[0].Kill()
+	nodes[1].Kill()
+	replace()
+	follow(4, steps[1])
+	nodes[2].Kill()
+	awaitReply(t, s.client(3, s.password), "OK", "SET", "after", "the failure")
+	awaitReply(t, s.client(4, s.password), "kept", "GET", "k")
 }
 
 // The command that kahuna lock runs inherits the password in a URL.
