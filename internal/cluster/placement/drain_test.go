@@ -96,6 +96,17 @@ func TestDrainWaitsForAnUnreachableSpareNode(t *testing.T) {
 	}
 }
 
+func TestTwoDrainsKeepThreeVotersWhenTheSpareNodeDies(t *testing.T) {
+	c := still(t, 4, 1, 3)
+	c.down["n03"] = time.Hour
+	c.setStatus(Draining, "n00", "n01")
+	c.settle()
+	expect(t, "voters", c.sizes(), "3 3")
+	if p := c.drained("n00"); p.Done > 0 {
+		t.Errorf("although the groups need one of the two nodes, the drain is at %+v", p)
+	}
+}
+
 func TestRetainedNodeIsDrainedOnlyIfItMayStop(t *testing.T) {
 	for want, change := range map[string]func(c *cluster, g *fakeGroup){
 		"":                             func(c *cluster, _ *fakeGroup) { c.down["n00"] = time.Hour },
@@ -125,6 +136,16 @@ func TestRetainedReplicaBlocksNoSplit(t *testing.T) {
 	}
 	c.s = next
 	expect(t, "during the split", c.plans(), "")
+}
+
+// The group needs one of the two voters as its third, and a leaving node could never be removed if it were that one.
+func TestMetaGroupDropsALeavingVoterFirst(t *testing.T) {
+	c := still(t, 5, 1, 3)
+	c.setStatus(Draining, "n01", "n02")
+	c.setStatus(Leaving, "n03")
+	c.groups[fsm.Meta].leader = "n03"
+	c.settle()
+	expect(t, "the leaving node and the voters", c.s.Node("n03").Status.String()+" "+c.sizes(), "left 3 3")
 }
 
 func TestDeadMemberLosesItsMetaVote(t *testing.T) {

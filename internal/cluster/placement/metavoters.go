@@ -38,7 +38,7 @@ func (p *planner) metaVoters() {
 // raises the quorum and never contributes to it. Each of two sites keeps its half of the votes, because the other
 // site would otherwise commit alone.
 func (p *planner) mayDropDead(g *group) bool {
-	fewest := max(g.least, tolerantVoters, p.s.Replication)
+	fewest := max(tolerantVoters, p.s.Replication)
 	return len(g.wanted) > fewest && p.first(g.wanted, dead) >= 0 && !p.activeZones.Halves(g.want)
 }
 
