@@ -64,6 +64,16 @@ func (t *groupTransport) AppendEntries(
 func (t *groupTransport) InstallSnapshot(
 	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	err := t.sendSnapshot(id, to, req, resp, data)
+	if err != nil {
+		t.awaitFollower(to) // This wait must not count as a snapshot in flight, which excuses a stalled leader.
+	}
+	return err
+}
+
+func (t *groupTransport) sendSnapshot(
+	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	t.speeds.markLagging(string(to))
 	t.snapshots.Add(1)
 	defer t.snapshots.Add(-1)

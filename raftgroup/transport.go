@@ -156,7 +156,6 @@ func (t *transport) InstallSnapshot(
 	body := &idleReader{newFrameWriter(&limitedReader{data, t.mux.limiter, ctx}), idle, t.mux}
 	response, err := t.mux.net.Stream(ctx, string(to), encodeRequest(putRequest(nil, kindInstall, t.group), req), body)
 	if err != nil {
-		t.awaitFollower(to)
 		return err
 	}
 	return decodeResponse(response, resp)

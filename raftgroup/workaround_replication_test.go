@@ -190,3 +190,17 @@ func TestAppendIsFilledOnlyInItsTerm(t *testing.T) {
 		}
 	})
 }
+
+// A leader that sends a snapshot gets more time before it counts as stalled. Waiting for a follower that is down is no such reason.
+func TestNoSnapshotIsBeingSentToAStoppedFollower(t *testing.T) {
+	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
+		leader, _ := behind(c)
+		time.Sleep(2 * awaitFollowerMax) // The append that was pending fails, and Raft turns to a snapshot.
+		for range 10 {
+			time.Sleep(time.Second)
+			if leader.group.Status().SendingSnapshot {
+				t.Fatal("the leader reports a snapshot in flight")
+			}
+		}
+	})
+}

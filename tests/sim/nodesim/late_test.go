@@ -37,6 +37,8 @@ type lateNet struct {
 	rng      *rand.Rand
 	recorded map[lateClass]time.Time // of the last request
 	stopped  bool
+	// onlyCopies is set if no request is held back.
+	onlyCopies bool
 }
 
 type lateClass struct {
@@ -55,6 +57,13 @@ func newLateNet(w *world, seed uint64) *lateNet {
 	return l
 }
 
+// holdNothingBack is for a run with a bound on time, in which each lost request would be another fault.
+func (l *lateNet) holdNothingBack() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.onlyCopies = true
+}
+
 func (l *lateNet) tap(r simnet.Request) (holdBack bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +76,7 @@ func (l *lateNet) tap(r simnet.Request) (holdBack bool) {
 	if class.method == rpc.WaitLock {
 		every = holdBackWaitEvery
 	}
-	holdBack = l.rng.IntN(every) == 0
+	holdBack = l.rng.IntN(every) == 0 && !l.onlyCopies
 	r.Lost = r.Lost || holdBack
 	delay := time.Duration(float64(lateMin) * math.Pow(float64(lateMax/lateMin), l.rng.Float64()))
 	l.pending.Go(func() { l.deliver(r, delay) })

@@ -19,6 +19,8 @@ import (
 const (
 	// outageMax is the bound of docs/guarantees.md for a leader that commits nothing. An election takes less.
 	outageMax = 8 * time.Second
+	// copyAllowance is what that page adds while the leader sends a snapshot.
+	copyAllowance = 4 * time.Second
 	// probeInterval is the time between two writes to a partition, and between two renewals.
 	probeInterval = 500 * time.Millisecond
 	// holdTTL is the TTL with which a lock or lease survives a failure, in milliseconds.
@@ -147,7 +149,11 @@ func (s *service) repeat(right func(*wire.Reply) bool, command ...string) {
 			mu.Lock()
 			outage, cause := time.Since(served), failure
 			mu.Unlock()
-			if outage > outageMax+2*probeInterval { // The probes see the start and the end of an outage late.
+			bound := outageMax + 2*probeInterval // The probes see the start and the end of an outage late.
+			if s.o.hungDuringCopy.Load() {
+				bound += copyAllowance
+			}
+			if outage > bound {
 				s.o.t.Errorf("%v: the cluster has not served %q for %v: %v", s.o.load.Now(), command, outage, cause)
 				return
 			}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,6 +67,8 @@ type operatorRun struct {
 	exposed bool
 	failure failure
 	service *service
+	// hungDuringCopy is set once a replica has been copied during the current or the last hang of a disk.
+	hungDuringCopy atomic.Bool
 
 	usableMu sync.Mutex
 	usable   []int // the nodes to which clients connect
@@ -75,8 +78,9 @@ type operatorRun struct {
 type failure struct {
 	// begins is the earliest start of the next failure, or zero if none is planned.
 	begins time.Time
-	// victim is the failed node, or -1. Its failure ends with repair, at the time ends.
+	// victim is the failed node, or -1. Its failure is failures[kind], and ends with repair at the time ends.
 	victim int
+	kind   int
 	ends   time.Time
 	repair func()
 	// recovering is set from the start of a failure until the operator has waited for its node.
@@ -91,6 +95,7 @@ func newOperatorRun(t *testing.T, dir string, seed uint64) *operatorRun {
 	}
 	o := &operatorRun{members: map[int]*member{}, replication: 3, failure: failure{victim: -1}}
 	o.world = newWorld(t, dir, seed, worldOptions{size: size, sessions: true, tune: o.configureNode})
+	o.late.holdNothingBack()
 	for i := range size {
 		o.members[i] = &member{}
 	}
@@ -266,7 +271,8 @@ func (o *operatorRun) fail(i, kind int) {
 	o.logger.Info().Str("failure", failures[kind].name).Str("victim", nodeName(i)).Msg("failure begins")
 	o.load.Count("failures", 1)
 	o.load.Count(failures[kind].name, 1)
-	o.failure = failure{victim: i, ends: time.Now().Add(2*outageMax + o.upTo(deadAfter/2)), recovering: true}
+	o.failure = failure{victim: i, kind: kind, ends: time.Now().Add(2*outageMax + o.upTo(deadAfter/2)), recovering: true}
+	o.hungDuringCopy.Store(false)
 	o.routeClients()
 	o.failure.repair = failures[kind].begin(o, i)
 }
@@ -282,6 +288,9 @@ func (o *operatorRun) advance() {
 	case !f.begins.IsZero() && !now.Before(f.begins) && o.threeAreHealthy():
 		o.fail(o.pick(1, o.running(o.where(anyMember)))[0], o.rng.IntN(len(failures)))
 	}
+	if f.victim >= 0 && f.kind == hungDisk && o.copying() {
+		o.hungDuringCopy.Store(true)
+	}
 	for _, i := range o.where(anyMember) {
 		select {
 		case err := <-o.members[i].removed:
@@ -296,6 +305,12 @@ func (o *operatorRun) advance() {
 	if o.t.Failed() {
 		o.t.FailNow()
 	}
+}
+
+// copying reports whether a node is getting a new replica.
+func (o *operatorRun) copying() bool {
+	adds := func(c placement.Change) bool { return c.Kind == placement.SetReplicas && c.To != "" }
+	return slices.ContainsFunc(o.Nodes, func(n *node.Node) bool { return n != nil && slices.ContainsFunc(n.Router().State().Changes, adds) })
 }
 
 // switchOff ends a machine permanently.
