@@ -79,6 +79,8 @@ const tolerantVoters = 3
 // maintenance, and would leave the group short of it before, and until a whole copy has arrived afterwards. A group
 // that would be left with an even number therefore retains one voter, and none goes below three.
 //
+// For the same reason, a drained node is the last resort for a group's third voter; see pickDrained.
+//
 // The exception is a cluster with one active node, which must be able to serve alone.
 func (v *view) retainDraining(g *group, most int) {
 	// A node of 1.8.0 reports a drain as finished only once the drained node has no replica.
@@ -87,7 +89,8 @@ func (v *view) retainDraining(g *group, most int) {
 	}
 	candidates := 0
 	for _, n := range v.drains {
-		candidates += boolToInt(g.wants(n) || g.votes(n))
+		available := most >= tolerantVoters && v.isLastResort(n)
+		candidates += boolToInt(g.wants(n) || g.votes(n) || available)
 	}
 	if candidates == 0 {
 		return
@@ -96,13 +99,47 @@ func (v *view) retainDraining(g *group, most int) {
 	g.least = max(g.least, min(most, v.alive+candidates, max(nextOdd, tolerantVoters)))
 }
 
-// retains reports whether the draining voters of a group stay, because it may not shrink and no node could replace them.
-func (v *view) retains(g *group) bool {
+// isLastResort reports whether the draining node n may get a replica, because there are no three nodes without it.
+func (v *view) isLastResort(n int) bool {
+	node := &v.nodes[n]
+	works := node.recent && !node.full && !node.slowDisk
+	return works && v.alive < tolerantVoters
+}
+
+// pickDrained chooses a drained node to replace the leaving or dead voter from, or to be added if from is -1. It returns
+// -1 unless the group would otherwise lack its third voter.
+func (v *view) pickDrained(g *group, from int) int {
+	usable := 0
+	for _, n := range g.wanted {
+		usable += boolToInt(!v.nodes[n].leaving && !v.nodes[n].dead)
+	}
+	replacesUsable := from >= 0 && !v.nodes[from].leaving && !v.nodes[from].dead
+	lacksThird := g.least >= tolerantVoters && usable < tolerantVoters
+	if !lacksThird || replacesUsable || v.hasSpare(g) {
+		return -1
+	}
+	for _, n := range v.drains {
+		barred := g.wants(n) || slices.Contains(g.avoid, n) || v.clashes(g, n, from)
+		ready := v.nodes[n].live && v.isLastResort(n)
+		if ready && !barred && !v.exceedsHalf(g, from, v.nodes[n].zone) {
+			return n
+		}
+	}
+	return -1
+}
+
+// hasSpare reports whether an active node that is not dead lacks a replica of a group.
+func (v *view) hasSpare(g *group) bool {
 	spare := v.alive
 	for _, n := range g.wanted {
 		spare -= boolToInt(alive(&v.nodes[n]))
 	}
-	return spare == 0 && len(g.wanted) <= g.least
+	return spare > 0
+}
+
+// retains reports whether the draining voters of a group stay, because it may not shrink and no node could replace them.
+func (v *view) retains(g *group) bool {
+	return len(g.wanted) <= g.least && !v.hasSpare(g) && v.first(g.wanted, leaving) < 0
 }
 
 // mustEvacuate reports whether a group has a replica on a draining node that it does not retain.

@@ -36,7 +36,7 @@ func TestVotersAfterADrain(t *testing.T) {
 		{"one of five replicas", 5, 5, []string{"n00"}, nil, "3 5"},
 		{"two of five replicas", 5, 5, []string{"n00", "n01"}, nil, "3 3"},
 		{"one of four replicas", 4, 4, []string{"n00"}, nil, "3 3"},
-		{"a lower factor", 3, 2, []string{"n00"}, nil, "3 2"},
+		{"a lower factor", 3, 2, []string{"n00"}, nil, "1 2"},
 		{"one of two", 2, 3, []string{"n00"}, nil, "1 1"},
 		{"all but one", 3, 1, []string{"n00", "n01"}, nil, "1 1"},
 		{"a removal", 3, 3, nil, []string{"n00"}, "1 2"},
@@ -78,6 +78,49 @@ func TestRetainedReplicaMovesToANewNode(t *testing.T) {
 	if groups := c.s.groupsOf("n00"); groups > 0 || c.sizes() != "3 3" {
 		t.Errorf("the drained node is in %d groups, which have %s voters", groups, c.sizes())
 	}
+}
+
+func TestDrainedNodeIsTheLastResortForAThirdVoter(t *testing.T) {
+	leave := func(c *cluster) { c.setStatus(Leaving, "n01") }
+	for _, tc := range []struct {
+		name               string
+		nodes, replication int
+		change             func(c *cluster)
+		groups             int
+	}{
+		{"another node leaves", 4, 3, leave, 2},
+		{"another node dies", 4, 3, func(c *cluster) { c.down["n01"] = time.Hour }, 2},
+		{"another node drains", 4, 3, func(c *cluster) { c.setStatus(Draining, "n01") }, 0},
+		{"it returns after a removal", 4, 3, func(c *cluster) {
+			c.down["n00"] = time.Minute
+			leave(c)
+			c.settle()
+			clear(c.down)
+		}, 2},
+		{"its disk is slow", 4, 3, func(c *cluster) { c.conditions["n00"] = Condition{SlowDisk: true}; leave(c) }, 0},
+		{"three others remain", 5, 3, leave, 0},
+		{"a lower factor", 4, 2, leave, 0},
+	} {
+		c := still(t, tc.nodes, 1, tc.replication)
+		c.setStatus(Draining, "n00")
+		c.settle()
+		tc.change(c)
+		c.settle()
+		if p := c.drained("n00"); c.s.groupsOf("n00") != tc.groups || p.Done != p.Total || c.s.Node("n01").Status == Leaving {
+			t.Errorf("%s: the drained node is at %+v, and the state is %+v", tc.name, p, c.s)
+		}
+	}
+}
+
+// A new meta leader has not heard from the drained node yet.
+func TestRemovalWaitsForTheFirstPollOfADrainedNode(t *testing.T) {
+	c := still(t, 4, 1, 3)
+	c.setStatus(Draining, "n00")
+	c.settle()
+	c.setStatus(Leaving, "n01")
+	reports := c.reports()
+	reports["n00"] = NodeReport{Unheard: true, Age: time.Second}
+	expect(t, "before the poll", texts(Plan(c.s, reports, c.now, c.limits)), "")
 }
 
 // A spare node that is unreachable may return, so the drain waits for it until it is dead.

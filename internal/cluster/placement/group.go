@@ -35,8 +35,8 @@ type group struct {
 
 func (g *group) wants(node int) bool { return slices.Contains(g.wanted, node) }
 
-// surplus reports whether the group has more target nodes than it needs or retains.
-func (g *group) surplus() bool { return len(g.wanted) > max(g.want, g.least) }
+// size returns how many target nodes the group should have, including the draining ones that it needs.
+func (g *group) size() int { return max(g.want, g.least) }
 
 // measured reports whether the leader has measured the range with its current bounds.
 func (g *group) measured() bool { return g.load != nil && g.load.Measured > 0 }

@@ -23,9 +23,9 @@ func (p *planner) metaVoters() {
 		}
 	case p.mayDropDead(g):
 		p.dropVoter(g, dead, "node is dead and no other node can take the vote")
-	case len(g.wanted) < g.want:
+	case len(g.wanted) < g.size():
 		p.reassign(g, -1, "too few voters")
-	case g.surplus():
+	case len(g.wanted) > g.size():
 		p.dropVoter(g, anyNode, whyManyVoters)
 	case p.crowded(g):
 		p.spread(g)

@@ -10,8 +10,8 @@ import (
 // the edits with Apply in one compare-and-set, requests the leadership transfers, and calls Plan
 // again when it has newer reports. Plan is deterministic and guarantees:
 //
-//   - No edit leaves a group without a live quorum, or gives a replica to a node that is not live
-//     and active.
+//   - No edit leaves a group without a live quorum, or gives a replica to a node that is not live.
+//     A draining node gets one only as a group's third voter, and a leaving node none.
 //   - Only a leaving node or a lower replication factor takes a group below three voters.
 //   - At most limits.ChangesAtOnce ranges and one meta voter are in flight.
 //   - A group changes by one replica at a time, and only while it has a leader and a live quorum.
@@ -78,10 +78,19 @@ func (p *planner) move(g *group, from, to int, why string) {
 // pick chooses the node to replace from in a group, or to add if from is -1. It returns -1 if there is
 // none.
 func (p *planner) pick(g *group, from int) int {
-	if g == p.meta() {
-		return p.pickVoter(g, from)
+	var to int
+	switch {
+	case g == p.meta():
+		to = p.pickVoter(g, from)
+	case !p.pool.canCopy(g):
+		return -1
+	default:
+		to = p.pool.pick(g, from)
 	}
-	return p.pool.pick(g, from)
+	if to < 0 {
+		return p.pickDrained(g, from)
+	}
+	return to
 }
 
 func (p *planner) name(n int) string {

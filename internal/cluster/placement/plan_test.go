@@ -58,7 +58,9 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 	expect(t, "the other is silent", c.plans(), "")
 	delete(c.down, "n03")
 	c.edit(func(s *State) error { return s.SetStatus("n03", Draining) })
-	expect(t, "the other drains", c.plans(), "")
+	expect(t, "the other drains, and is the last resort", c.plans(), vote+want)
+	c.edit(func(s *State) error { return s.SetStatus("n03", Leaving) })
+	expect(t, "the other leaves", c.plans(), "remove node n03 (node is leaving and has no replicas left)")
 	c.edit(func(s *State) error { return s.SetStatus("n03", Active) })
 	c.groups[1].leader = ""
 	expect(t, "no leader", c.plans(), strings.TrimSuffix(vote, "; "))
@@ -102,8 +104,8 @@ func TestReplicaGoesBack(t *testing.T) {
 	c.s = c.s.Clone()
 	c.s.MetaVoters, c.s.Ranges[0].Replicas = []string{"n00"}, []string{"n00", "n01", "n03"}
 	c.setStatus(Draining, "n02", "n03")
-	if got := c.plans(); !strings.Contains(got, "partition 1: n03 -> n02 ("+whyRedirect) {
-		t.Errorf("the outgoing node only drains: %s", got)
+	if got := c.plans(); strings.Contains(got, "partition 1") {
+		t.Errorf("the group needs one of the two draining nodes: %s", got)
 	}
 	c.setStatus(Leaving, "n02", "n03")
 	if got := c.plans(); !strings.Contains(got, "remove replica of partition 1 on n03 ("+whyRedirect) {

@@ -69,12 +69,9 @@ func (p *pool) update(n int) {
 }
 
 // pick chooses the node to replace from, or to add if from is -1: the lightest node in a zone with
-// the least crowding. It returns -1 if there is none.
+// the least crowding. It returns -1 if there is none. The caller checks canCopy.
 func (p *pool) pick(g *group, from int) int {
 	found, least := -1, 0
-	if !p.canCopy(g) {
-		return -1
-	}
 	for _, zone := range p.zones {
 		z := p.v.nodes[zone[0]].zone
 		crowding := p.v.crowding(g, from, z)

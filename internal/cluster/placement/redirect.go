@@ -34,7 +34,7 @@ func (p *planner) redirect(g *group) {
 }
 
 // awaited returns the node for which a change waits in vain, or -1. That is a new member that is
-// dead, draining or stuck; or, if only removals remain, a dead target without which the outgoing
+// dead, stuck, or draining and not retained; or, if only removals remain, a dead target without which the outgoing
 // voters are needed for the quorum.
 func (p *planner) awaited(g *group) int {
 	filling := false
@@ -43,7 +43,9 @@ func (p *planner) awaited(g *group) int {
 			continue
 		}
 		filling = true
-		if dead(&p.nodes[n]) || draining(&p.nodes[n]) || g.stuck && n == g.newNode {
+		unwanted := draining(&p.nodes[n]) && !p.retains(g)
+		stuck := g.stuck && n == g.newNode
+		if dead(&p.nodes[n]) || unwanted || stuck {
 			return n
 		}
 	}

@@ -53,9 +53,9 @@ func (p *planner) problem(g *group) int {
 		return hasDead
 	case p.mustEvacuate(g):
 		return hasDraining
-	case len(g.wanted) < g.want:
+	case len(g.wanted) < g.size():
 		return hasFew
-	case g.surplus():
+	case len(g.wanted) > g.size():
 		return hasMany
 	case p.crowded(g):
 		return isCrowded

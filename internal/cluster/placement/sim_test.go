@@ -228,7 +228,14 @@ func (c *cluster) inFlight() (n int) {
 func (c *cluster) checkDecision(decision Decision) {
 	g := c.groups[decision.Range]
 	to := c.s.Node(decision.To)
-	if old := g.at(decision.To); decision.To != "" && (old == nil || !old.Voter) && (to.Status != Active || !c.live(decision.To)) {
+	accepts := func() bool {
+		usable := 0
+		for _, n := range c.s.Nodes {
+			usable += boolToInt(n.Status == Active && c.down[n.ID] < c.limits.DeadAfter)
+		}
+		return c.live(decision.To) && (to.Status == Active || to.Status == Draining && usable < 3)
+	}
+	if old := g.at(decision.To); decision.To != "" && (old == nil || !old.Voter) && !accepts() {
 		c.t.Fatalf("%v: to a node that is %s", decision, to.Status)
 	}
 	switch decision.Kind {

@@ -32,6 +32,7 @@ type view struct {
 type node struct {
 	id           string
 	live         bool
+	recent       bool // The node is live, or has not been polled for long enough to tell.
 	dead         bool
 	active       bool // The node accepts replicas if it is live.
 	leaving      bool
@@ -71,7 +72,8 @@ func newView(s *State, r Reports, now op.Timestamp, limits Limits) *view {
 		}
 		v.nodes[i] = node{id: n.ID, zone: z, addr: n.PeerAddr, reported: own,
 			active: n.Status == Active, leaving: n.Status == Leaving, left: n.Status == Left,
-			live: known && report.live(limits), dead: known && report.Age >= limits.DeadAfter, full: report.full(),
+			live: known && report.live(limits), recent: known && report.Age <= limits.LiveWithin,
+			dead: known && report.Age >= limits.DeadAfter, full: report.full(),
 			rank: s.Rank(n.ID, report.Condition), slowDisk: report.SlowDisk, slowSyncs: report.SyncTime > SlowSync}
 		v.active += boolToInt(v.nodes[i].active)
 		if n.Status == Draining {
@@ -183,7 +185,9 @@ func (v *view) addGroups(r Reports) {
 	}
 	voters := v.s.metaVotersFor(v.activeZones)
 	add(v.meta(), fsm.Meta, voters, min(voters, v.s.metaVotersFor(aliveZones)), v.s.MetaVoters)
-	v.retainDraining(v.meta(), tolerantVoters)
+	if v.s.Replication >= tolerantVoters { // Otherwise the partitions tolerate no failure either.
+		v.retainDraining(v.meta(), tolerantVoters)
+	}
 }
 
 func (v *view) indexOf(id string) int {

@@ -135,6 +135,8 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 		"abandoned wait keeps its lock":   {"locks/barrier.go", "o.Since < barrier.TS", "false", "TestLockChanges", "has the lasting hold"},
 		"drain goes below three voters": {"internal/cluster/placement/drain.go", "v.s.Version < op.V9 ||", "v.s.Version <= op.V9 ||", "TestOperator$",
 			"the cluster has not served"},
+		"drained node is no last resort": {"internal/cluster/placement/drain.go", "works && v.alive < tolerantVoters", "works && false", "TestOperator$",
+			"the cluster has not served"},
 		"voter is removed beside a hung disk": {"raftgroup/membership.go", "case 2*stored > remaining:", "case true:", "TestOperator$",
 			"the cluster has not served"},
 		"dead member keeps its vote": {"internal/cluster/placement/metavoters.go", "case p.mayDropDead(g):", "case false:", "TestOperator$",

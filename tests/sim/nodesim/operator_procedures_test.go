@@ -23,6 +23,7 @@ var procedures = []struct {
 	{"maintain nodes", 30 * time.Second, (*operatorRun).maintainNodes},
 	{"drain and reconsider", 10 * time.Second, (*operatorRun).drainBriefly},
 	{"move to new machines", 20 * time.Second, (*operatorRun).moveToNewMachines},
+	{"remove a node beside a drained one", 20 * time.Second, (*operatorRun).removeBesideDrained},
 	{"replace a disk", 10 * time.Second, (*operatorRun).replaceDisk},
 	{"lose machines to an autoscaling group", 80 * time.Second, (*operatorRun).loseMachines},
 	{"change addresses", 15 * time.Second, (*operatorRun).changeAddresses},
@@ -93,6 +94,18 @@ func (o *operatorRun) moveToNewMachines() {
 		o.addNode("")
 	}
 	o.remove(old...)
+}
+
+// removeBesideDrained leaves three members, of which one is drained.
+func (o *operatorRun) removeBesideDrained() {
+	o.makeRoom(membersMax - 3)
+	o.addNode("")
+	nodes := o.pick(2, o.where(isActive))
+	o.drain(nodes[0])
+	o.awaitDrained(nodes[0])
+	o.remove(nodes[1])
+	o.finishFailure()
+	o.undrain(nodes[0])
 }
 
 // replaceDisk starts a node with an empty disk at the address of a member.

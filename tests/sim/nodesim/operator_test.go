@@ -208,8 +208,8 @@ func (o *operatorRun) pick(n int, nodes []int) []int {
 	return nodes[:n]
 }
 
-// threeAreHealthy reports whether the cluster must survive a failure now. A drained node counts only while all members
-// run, because it holds the third vote only of those groups for which there was no other node.
+// threeAreHealthy reports whether the cluster must survive a failure now. While a drained node is stopped, the other
+// drained nodes do not count, because the stopped one may hold a group's third vote.
 func (o *operatorRun) threeAreHealthy() bool {
 	if o.exposed || o.failure.recovering {
 		return false
