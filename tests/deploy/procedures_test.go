@@ -132,7 +132,7 @@ func TestAutoscalingProcedure(t *testing.T) {
 	}
 	s.checkAll(t)
 	replace()
-	follow(0, strings.ReplaceAll(steps[0], "$(hostname)", "n1"))
+	follow(0, strings.NewReplacer("$(hostname)", "n1", "kahuna.internal", s.addr(0, "6379")).Replace(steps[0])) // The name may lead to the old machine.
 	nodes[0].Kill()
 	nodes[1].Kill()
 	replace()

@@ -72,24 +72,27 @@ func TestStatusShowsTransactions(t *testing.T) {
 func TestWaitOutlastsTheRemovalOfItsServer(t *testing.T) {
 	leaving := &health.Report{Verdict: health.Healthy, ClusterID: "c", SeenBy: "a", Operations: []string{"running a backup", "removing node a"},
 		Nodes: []health.Node{{Name: "a", Address: "a:1", Status: "leaving"}, {Name: "b", Address: "b:1", Status: "active"}}}
-	foreign, done := &health.Report{Verdict: health.Healthy, ClusterID: "other"}, &health.Report{Verdict: health.Healthy, ClusterID: "c"}
-	reports := map[string][]*health.Report{"a:1": {leaving, leaving}, "b:1": {foreign, foreign, done, done}}
-	calls := 0
-	fetch := func(addrs []string) (*health.Report, error) {
-		addr := strings.Join(addrs, ",")
-		if calls++; calls > 20 {
-			return nil, errors.New("the wait does not end")
+	done := &health.Report{Verdict: health.Healthy, ClusterID: "c"}
+	for name, other := range map[string]*health.Report{
+		"a member": done, "another cluster": {Verdict: health.Healthy, ClusterID: "other"}, "no server": {Verdict: health.Unavailable},
+	} {
+		calls := 0
+		fetch := func(addrs []string) (*health.Report, error) {
+			calls++
+			switch {
+			case calls > 20:
+				t.Fatalf("with %s at the other address, the wait does not end", name)
+			case strings.Join(addrs, ",") == "b:1":
+				return other, nil
+			case calls <= 2:
+				return leaving, nil
+			}
+			return &health.Report{Verdict: health.Unavailable}, nil
 		}
-		if len(reports[addr]) == 0 {
-			return &health.Report{Verdict: health.Unavailable, Reason: "no report"}, nil
+		var log strings.Builder
+		got, err := awaitCaughtUp(t.Context(), outlastRemoval([]string{"a:1"}, fetch), time.Nanosecond, &log)
+		if confirmed := err == nil && got == other; confirmed != (other == done) || log.String() != "waiting: removing node a\n" {
+			t.Errorf("with %s at the other address: got %+v, %v; the log is %q", name, got, err, &log)
 		}
-		next := reports[addr][0]
-		reports[addr] = reports[addr][1:]
-		return next, nil
-	}
-	var log strings.Builder
-	got, err := awaitCaughtUp(t.Context(), outlastRemoval([]string{"a:1"}, fetch), time.Nanosecond, &log)
-	if got != done || log.String() != "waiting: removing node a\nwaiting: unavailable: no report\n" {
-		t.Errorf("got %+v, %v; the log is %q", got, err, &log)
 	}
 }

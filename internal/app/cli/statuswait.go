@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
@@ -37,7 +38,7 @@ func awaitCaughtUp(ctx context.Context, fetch func() (*health.Report, error), in
 
 // outlastRemoval returns a function that fetches a report from addrs. A node exits once it has left, so a wait for its
 // removal would never end at its own address. If a leaving node has sent a report, and later none of addrs does, the
-// function therefore asks the members that stay.
+// function therefore asks the members that stay. It fails if they send none either, because they may never accept this client.
 func outlastRemoval(addrs []string, fetch func(addrs []string) (*health.Report, error)) func() (*health.Report, error) {
 	var cluster string
 	var staying []string
@@ -53,10 +54,14 @@ func outlastRemoval(addrs []string, fetch func(addrs []string) (*health.Report, 
 			return report, nil
 		}
 		other, err := fetch(staying)
-		if err != nil || other.ClusterID == cluster {
+		switch {
+		case err != nil || other.ClusterID == cluster:
 			return other, err
+		case report.ClusterID != "":
+			return report, nil
 		}
-		return report, nil
+		return nil, exit.With(exit.Down, fmt.Errorf("the node that was leaving has stopped, and the other members have not confirmed its removal (%s); "+
+			"repeat the command with the address of another member", text.Escape(other.Reason)))
 	}
 }
 

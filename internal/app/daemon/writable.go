@@ -33,8 +33,11 @@ func mayCreateFiles(dir string) error {
 // checkWritable returns an error if a node could not create files in one of its directories. Its existing files may
 // still be writable, so it would otherwise serve until it needs another one, such as the next segment of the log.
 func checkWritable(dataDir string, access accessFunc) error {
+	missing := nearestExisting(dataDir) != filepath.Clean(dataDir)
 	for _, dir := range nodeDirs(dataDir) {
 		switch err := access(dir); {
+		case errors.Is(err, fs.ErrPermission) && missing:
+			return fmt.Errorf("user %d cannot create files in %s: %w; create %s, and give it to the node's user with chown", os.Geteuid(), dir, err, dataDir)
 		case errors.Is(err, fs.ErrPermission):
 			return fmt.Errorf("user %d cannot create files in %s: %w; give the directory to the node's user with chown, "+
 				"and let that user read and write it", os.Geteuid(), dir, err)
