@@ -121,6 +121,8 @@ type Status struct {
 	CatchingUp bool
 	// SendingSnapshot is set while a leader sends a snapshot.
 	SendingSnapshot bool
+	// ReceivingSnapshot has the IDs of the members to which a leader is sending one.
+	ReceivingSnapshot []string
 	// SendingBytes is the largest size of the requests in flight from a leader's node to one member, in all groups.
 	SendingBytes int
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.

@@ -31,6 +31,8 @@ type followerLog struct {
 	// stored is like term and match, but a failed request does not reset it.
 	stored storedIndex
 	pace   appendPace
+	// snapshots counts the snapshots that are being sent to the follower.
+	snapshots int
 	// acknowledged reveals lost entries; see lost_entries.go.
 	acknowledged acknowledgement
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
@@ -138,6 +140,15 @@ func (p *followerTracker) storeTime(addr raft.ServerAddress, term uint64) time.D
 		return pace.took
 	}
 	return 0
+}
+
+// addSnapshots changes the number of snapshots that are being sent to a follower, and returns the new one.
+func (p *followerTracker) addSnapshots(addr raft.ServerAddress, delta int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.of(addr)
+	l.snapshots += delta
+	return l.snapshots
 }
 
 // recordSnapshot records that a follower has installed a snapshot.

@@ -177,6 +177,9 @@ func (g *Group) addFollowers(s *Status, t *groupTransport) {
 		if p.ID == g.host.cfg.NodeID {
 			continue
 		}
+		if t.followers.addSnapshots(raft.ServerAddress(p.Addr), 0) > 0 {
+			s.ReceivingSnapshot = append(s.ReceivingSnapshot, p.ID)
+		}
 		s.Replicated = min(s.Replicated, t.followers.matched(raft.ServerAddress(p.Addr), s.Term))
 		s.SendingBytes = max(s.SendingBytes, g.host.mux.addSending(raft.ServerAddress(p.Addr), 0))
 		stored := t.followers.storedBy(raft.ServerAddress(p.Addr), s.Term, s.First)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -201,6 +203,24 @@ func TestNoSnapshotIsBeingSentToAStoppedFollower(t *testing.T) {
 			if leader.group.Status().SendingSnapshot {
 				t.Fatal("the leader reports a snapshot in flight")
 			}
+		}
+	})
+}
+
+func TestStatusNamesTheReceiverOfASnapshot(t *testing.T) {
+	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
+		leader, stale := behind(c)
+		var during []string
+		stale.tune = func(cfg *GroupConfig) {
+			cfg.Admit = func(io.Reader) error {
+				during = leader.group.Status().ReceivingSnapshot
+				return nil
+			}
+		}
+		stale.start()
+		c.caughtUp(leader, stale)
+		if after := leader.group.Status().ReceivingSnapshot; !slices.Equal(during, []string{stale.id}) || len(after) > 0 {
+			t.Errorf("the receivers were %q during the snapshot, and are %q", during, after)
 		}
 	})
 }

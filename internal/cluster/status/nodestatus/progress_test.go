@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/raftgroup"
 )
 
 func TestCaughtUpRequiresProgress(t *testing.T) {
@@ -27,6 +29,17 @@ func TestCaughtUpRequiresProgress(t *testing.T) {
 	} {
 		if got := tt.leader.caughtUp(&placement.ReplicaReport{Applied: tt.applied}, tt.polled, tt.commit); got != tt.want {
 			t.Errorf("%s: caught up is %v", tt.name, got)
+		}
+	}
+}
+
+func TestMemberThatReceivesASnapshotIsNotCaughtUp(t *testing.T) {
+	m := &Monitor{cfg: Config{NodeID: "self", Clock: clock.Real()}}
+	m.cache.put("a", &peerStatus{replicas: map[uint32]timedReport{1: {ReplicaReport: placement.ReplicaReport{Applied: 7}}}}, m.cfg.Clock.Mono()+time.Hour)
+	for receiver, want := range map[string]bool{"a": false, "b": true} {
+		status := raftgroup.Status{Commit: 7, Peers: []raftgroup.Peer{{ID: "a"}}, ReceivingSnapshot: []string{receiver}}
+		if got := m.membersOf(1, 7, &status)[0]; got.CaughtUp != want {
+			t.Errorf("while %s receives a snapshot, the member is %+v", receiver, got)
 		}
 	}
 }
