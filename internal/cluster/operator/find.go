@@ -56,9 +56,9 @@ func (o *Overview) FindStrictly(what string) (*placement.Node, error) {
 	if err != nil || what == n.ID || what == n.Name {
 		return n, err
 	}
-	last := len(what) - 1
 	loneDigit := len(what) == 1 && isDigit(what[0])
-	cutsNumber := last >= 0 && strings.HasPrefix(n.Name, what) && isDigit(n.Name[last]) && isDigit(n.Name[last+1])
+	beginsName := what != "" && strings.HasPrefix(n.Name, what)
+	cutsNumber := beginsName && isDigit(what[len(what)-1]) && isDigit(n.Name[len(what)])
 	if loneDigit || cutsNumber {
 		return nil, refused("no node is named %q, which only begins the name or ID of %s; give the whole name or ID",
 			what, listNodes([]*placement.Node{n}))
