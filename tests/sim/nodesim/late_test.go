@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
+	"kahuna/raftgroup"
 	"kahuna/raftgroup/simnet"
 )
 
@@ -37,8 +38,7 @@ type lateNet struct {
 	rng      *rand.Rand
 	recorded map[lateClass]time.Time // of the last request
 	stopped  bool
-	// onlyCopies is set if no request is held back.
-	onlyCopies bool
+	timed    bool // see delayNoService
 }
 
 type lateClass struct {
@@ -57,16 +57,20 @@ func newLateNet(w *world, seed uint64) *lateNet {
 	return l
 }
 
-// holdNothingBack is for a run with a bound on time, in which each lost request would be another fault.
-func (l *lateNet) holdNothingBack() {
+// delayNoService is for a run with a bound on time. No request is held back, and none of Raft's is copied, because each
+// late heartbeat of a failed leader postpones the election.
+func (l *lateNet) delayNoService() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.onlyCopies = true
+	l.timed = true
 }
 
 func (l *lateNet) tap(r simnet.Request) (holdBack bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.timed && r.Body[0] <= raftgroup.KindLast {
+		return false
+	}
 	class := lateClass{rpc.Kind(r.Body[0]), r.Lost}
 	if l.stopped || time.Since(l.recorded[class]) < recordInterval && class.method != rpc.WaitLock {
 		return false
@@ -76,7 +80,7 @@ func (l *lateNet) tap(r simnet.Request) (holdBack bool) {
 	if class.method == rpc.WaitLock {
 		every = holdBackWaitEvery
 	}
-	holdBack = l.rng.IntN(every) == 0 && !l.onlyCopies
+	holdBack = l.rng.IntN(every) == 0 && !l.timed
 	r.Lost = r.Lost || holdBack
 	delay := time.Duration(float64(lateMin) * math.Pow(float64(lateMax/lateMin), l.rng.Float64()))
 	l.pending.Go(func() { l.deliver(r, delay) })

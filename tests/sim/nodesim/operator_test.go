@@ -19,6 +19,7 @@ import (
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/placement"
 	"kahuna/raftgroup"
+	"kahuna/raftgroup/simnet"
 	"kahuna/tests/workload"
 )
 
@@ -95,7 +96,7 @@ func newOperatorRun(t *testing.T, dir string, seed uint64) *operatorRun {
 	}
 	o := &operatorRun{members: map[int]*member{}, replication: 3, failure: failure{victim: -1}}
 	o.world = newWorld(t, dir, seed, worldOptions{size: size, sessions: true, tune: o.configureNode})
-	o.late.holdNothingBack()
+	o.late.delayNoService()
 	for i := range size {
 		o.members[i] = &member{}
 	}
@@ -251,7 +252,8 @@ var failures = []struct {
 		o.Net.Isolate(o.PeerAddress(i)) // The machine closes no connection.
 		o.cutPower(i)
 		return func() {
-			o.healNetwork()
+			o.Net.Heal()
+			o.setFaults(simnet.Faults{})
 			o.restartVictim(i)
 		}
 	}},
