@@ -34,7 +34,7 @@ func TestCheckResponse(t *testing.T) {
 		"loss after a late response":   {func() bool { return send(3, 4)(10, true) || send(3, 0)(9, true) }, true},
 		"the same log":                 {func() bool { return send(3, 0)(10, true) }, false},
 		"an overtaking append":         {func() bool { return send(3, 14)(10, false) }, false},
-		"a later term":                 {func() bool { return send(5, 0)(9, true) || send(5, 0)(9, true) }, false},
+		"a later term":                 {func() bool { return send(5, 0)(9, true) || send(5, 0)(8, true) }, false},
 		"a recreated replica":          {func() bool { return send(3, 0)(0, true) || send(3, 0)(4, true) }, false},
 		"a snapshot after a rejection": {func() bool { return send(3, 10)(10, false) || send(3, 0)(7, true) }, false},
 		"an overtaken heartbeat": {func() bool {
