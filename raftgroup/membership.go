@@ -63,11 +63,17 @@ func (g *Group) ConfirmWithout(ctx context.Context, voter string) error {
 		return err
 	}
 	others := slices.Delete(slices.Clone(v.others), i, i+1)
-	barrier := inst.raft.Barrier(enqueueWait(ctx))
-	if err := await(ctx, inst, barrier); err != nil {
+	index := inst.raft.LastIndex() + 1
+	committed := make(chan error, 1)
+	go func() { committed <- inst.barrier() }() // It must outlive ctx, because reads wait for it. It ends with the instance.
+	select {
+	case err = <-committed:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
 		return proposalError(err)
 	}
-	index := barrier.(raft.IndexFuture).Index()
 	for {
 		stored := 1 // Nothing commits before it is durable on the leader.
 		for _, addr := range others {
@@ -86,21 +92,17 @@ func (g *Group) ConfirmWithout(ctx context.Context, voter string) error {
 	}
 }
 
-// enqueueWait returns how long Raft may take to accept a request.
-func enqueueWait(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return max(time.Until(deadline), time.Millisecond)
-	}
-	return enqueueTimeout
-}
-
 // change proposes a membership change and waits for it to commit.
 func (g *Group) change(ctx context.Context, propose func(*raft.Raft, time.Duration) raft.IndexFuture) error {
 	inst, err := g.proposer()
 	if err != nil {
 		return err
 	}
-	f := propose(inst.raft, enqueueWait(ctx))
+	wait := enqueueTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = max(time.Until(deadline), time.Millisecond)
+	}
+	f := propose(inst.raft, wait)
 	if !enqueued(f) {
 		return fmt.Errorf("%w: %w", ErrNotProposed, f.Error())
 	}

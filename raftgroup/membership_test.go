@@ -269,6 +269,11 @@ func TestConfirmWithout(t *testing.T) {
 					}
 					cancel()
 				}
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				if err := l.group.ReadIndex(ctx); err != nil {
+					t.Errorf("a read after the confirmations: %v", err)
+				}
 				if err := others[1].group.ConfirmWithout(t.Context(), l.id); !errors.Is(err, ErrNotLeader) {
 					t.Errorf("on a follower: %v", err)
 				}
