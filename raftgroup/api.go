@@ -113,6 +113,8 @@ type Status struct {
 	Applied     uint64
 	// First and Last are the bounds of the log, or 0 if it is empty.
 	First, Last uint64
+	// Storing is the last index of entries that enter the log only after their sync, as a membership change does, or 0.
+	Storing uint64
 	// Replicated is the index up to which a leader knows that all members have the log.
 	Replicated uint64
 	// Lagging is set on a leader if the log still has what a member needs, but may not once it is compacted.

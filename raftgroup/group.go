@@ -149,6 +149,7 @@ func (g *Group) Term() uint64 {
 func (g *Group) Status() Status {
 	s := Status{Applied: g.store.progress.index.Load(), SnapshotIndex: g.store.snapshots.index()}
 	s.First, s.Last, _ = g.store.log.bounds()
+	s.Storing = g.store.log.storing.Load()
 	inst := g.instance.Load()
 	if inst == nil {
 		return s

@@ -18,6 +18,8 @@ type groupLog struct {
 	admit     func(bytes int) error           // HostConfig.AdmitEntries; may be nil
 	unstable  unstableLog
 	backlog   applyBacklog
+	// storing is the last index of the entries for whose sync Raft is waiting, or 0.
+	storing atomic.Uint64
 	// asyncAppender returns the instance that may replicate the entries while they are being
 	// synced, or nil.
 	asyncAppender func(entries []*raft.Log) *instance
@@ -66,6 +68,8 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 			return l.append(to, inst, entries)
 		}
 	}
+	l.storing.Store(entries[len(entries)-1].Index)
+	defer l.storing.Store(0)
 	if err := l.unstable.flush(); err != nil {
 		return err
 	}

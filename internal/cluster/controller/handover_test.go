@@ -296,6 +296,21 @@ func TestStalledLeaderGivesWay(t *testing.T) {
 	}
 }
 
+// A membership change enters the leader's log only after its sync, so the log shows no pending entry. The slow disk
+// would move the leadership too, but later.
+func TestLeaderStallsInAMembershipChange(t *testing.T) {
+	runImpaired(t, 1, func(t *testing.T, c *impaired) {
+		leader := c.AwaitLeader(1)
+		group := c.Nodes[leader].Replica(1).Group()
+		c.slow(time.Minute, leader)
+		go group.AddNonvoter(t.Context(), raftgroup.Peer{ID: "new", Addr: "new"})
+		time.Sleep(4500 * time.Millisecond)
+		if status := group.Status(); status.Leader {
+			t.Errorf("the node still leads: %+v", status)
+		}
+	})
+}
+
 // A leader stays if the other voters could not commit either.
 func TestLeaderStaysIfOthersAreNoBetter(t *testing.T) {
 	for name, impair := range map[string]func(c *impaired, a, b int){

@@ -93,7 +93,7 @@ func (m *Monitor) findSuspects() (suspects []suspect) {
 			allowance = stallAllowance
 		}
 		s := suspect{replica: r, status: status}
-		s.commit = l.commit.observe(now, status.Commit, status.Last) - raftgroup.TransferTime(status.SendingBytes)
+		s.commit = l.commit.observe(now, status.Commit, max(status.Last, status.Storing)) - raftgroup.TransferTime(status.SendingBytes)
 		s.apply = l.apply.observe(now, status.Applied, status.Commit) - stallAllowance
 		suspects = append(suspects, s)
 	}
