@@ -104,6 +104,7 @@ func (o *operatorRun) removeBesideDrained() {
 	o.drain(nodes[0])
 	o.awaitDrained(nodes[0])
 	o.remove(nodes[1])
+	o.planFailure(time.Second) // The first failure has usually come before the removal.
 	o.finishFailure()
 	o.undrain(nodes[0])
 }
