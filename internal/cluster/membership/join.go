@@ -285,7 +285,7 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	for _, addr := range addrs {
 		resp, err := m.askToJoin(ctx, addr)
 		if err == nil {
-			return m.acceptJoin(resp)
+			return m.acceptJoin(ctx, resp)
 		}
 		if isFatal(err) {
 			return err
@@ -352,7 +352,7 @@ func (m *Manager) AwaitsCluster() (bool, error) {
 
 // acceptJoin records the cluster's ID and addresses and opens the meta replica. It always returns
 // an error, because the join is complete only when the state arrives through the meta log.
-func (m *Manager) acceptJoin(state []byte) error {
+func (m *Manager) acceptJoin(ctx context.Context, state []byte) error {
 	s, err := placement.Decode(state)
 	if err != nil {
 		return err
@@ -360,11 +360,12 @@ func (m *Manager) acceptJoin(state []byte) error {
 	if err := m.setCluster(s); err != nil {
 		return err
 	}
-	for _, node := range s.Nodes {
-		if node.Status != placement.Left {
-			m.cfg.Endpoint.AddAddress(node.ID, node.PeerAddr)
+	for id, addr := range peerAddresses(s) {
+		if m.cfg.Endpoint.Address(id) == "" {
+			m.cfg.Endpoint.AddAddress(id, addr)
 		}
 	}
+	m.tryAddresses(ctx, s)
 	if m.cfg.Replicas.Get(fsm.Meta) == nil {
 		if err := m.cfg.OpenMeta(); err != nil {
 			return err

@@ -116,6 +116,7 @@ func New(cfg Config) *Manager {
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.join(ctx) })
+	wg.Go(func() { m.watchAddresses(ctx) })
 	m.watchMembership(ctx)
 	wg.Wait()
 }
@@ -168,15 +169,11 @@ func (m *Manager) SyncState() error {
 	if err := m.setCluster(s); err != nil {
 		return err
 	}
-	addresses := map[string]string{}
-	for _, node := range s.Nodes {
-		if node.Status != placement.Left {
-			addresses[node.ID] = node.PeerAddr
-		} else if node.ID == m.cfg.Self.ID {
-			return placement.ErrRemoved
-		}
+	if self := s.Node(m.cfg.Self.ID); self != nil && self.Status == placement.Left {
+		return placement.ErrRemoved
 	}
-	m.cfg.Endpoint.SetAddresses(addresses)
+	addresses := peerAddresses(s)
+	m.cfg.Endpoint.ChangeAddresses(m.addresses, addresses)
 	if !maps.Equal(addresses, m.addresses) || s.Version > old.State.Version {
 		// The addresses must survive a power failure. If all nodes lose power, none can commit the
 		// meta log before they have found each other. So must the version, or a restarted node

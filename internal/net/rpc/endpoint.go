@@ -86,8 +86,25 @@ func (e *Endpoint) Close() { e.running.Stop() }
 // Calls returns how many calls this node has made to other nodes, including those of Raft.
 func (e *Endpoint) Calls() uint64 { return e.calls.Load() }
 
-// SetAddresses replaces the addresses of all nodes. The endpoint takes ownership of the map.
-func (e *Endpoint) SetAddresses(byNode map[string]string) { e.addresses.Store(&byNode) }
+// Address returns the address at which the endpoint calls another node, or "" if it knows none.
+func (e *Endpoint) Address(node string) string { return (*e.addresses.Load())[node] }
+
+// ChangeAddresses replaces the addresses of all nodes with after. A node that has the same address in before keeps
+// the one that is in use, which AddAddress may have corrected.
+func (e *Endpoint) ChangeAddresses(before, after map[string]string) {
+	for {
+		old, next := e.addresses.Load(), make(map[string]string, len(after))
+		for node, addr := range after {
+			next[node] = addr
+			if inUse := (*old)[node]; inUse != "" && before[node] == addr {
+				next[node] = inUse
+			}
+		}
+		if e.addresses.CompareAndSwap(old, &next) {
+			return
+		}
+	}
+}
 
 // AddAddress sets the address of one node.
 func (e *Endpoint) AddAddress(node, addr string) {
@@ -107,7 +124,7 @@ func (e *Endpoint) AddAddress(node, addr string) {
 // AddAddressIfCurrent is AddAddress for an address from a request, which the node may have left since. It
 // changes nothing unless the node answers there.
 func (e *Endpoint) AddAddressIfCurrent(ctx context.Context, node, addr string) {
-	if (*e.addresses.Load())[node] == addr {
+	if e.Address(node) == addr {
 		return
 	}
 	response, err := e.net.Call(ctx, addr, pingRequest(node, 0))

@@ -19,7 +19,7 @@ const echo rpc.Kind = 0x40
 func pair(t *testing.T) (a, b *rpc.Endpoint) {
 	net := simnet.New(1)
 	a, b = rpc.New(net.Node("addr-a"), "a"), rpc.New(net.Node("addr-b"), "b")
-	a.SetAddresses(map[string]string{"b": "addr-b"})
+	a.ChangeAddresses(nil, map[string]string{"b": "addr-b"})
 	b.AddAddress("a", "addr-a")
 	return a, b
 }

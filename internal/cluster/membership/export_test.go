@@ -1,0 +1,4 @@
+package membership
+
+// AcceptJoin delivers the response to a join request.
+var AcceptJoin = (*Manager).acceptJoin
