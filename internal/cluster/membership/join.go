@@ -180,7 +180,8 @@ var errBuildTooOld = errors.New("its build is too old; upgrade Kahuna on that no
 // admit adds a node to the cluster state, or updates its description, and returns the new state.
 func (m *Manager) admit(ctx context.Context, req joinRequest) (state []byte, err error) {
 	node := req.Node
-	duplicate, own := "", node.ID == m.cfg.Self.ID
+	duplicate := ""
+	own := node == m.cfg.Self // The request of an earlier process can arrive here too, with this node's ID.
 	err = m.cfg.Meta.Change(ctx, meta.StateKey, func(value []byte) ([]byte, error) {
 		s, err := placement.Decode(value)
 		if err != nil {

@@ -30,11 +30,13 @@ func TestLateJoinChangesNothing(t *testing.T) {
 			}{*before.Node(id), op.Newest}
 			change(&req.Node)
 			body, _ := json.Marshal(req)
-			ctx, cancel := context.WithTimeout(t.Context(), c.Nodes[0].Router().Timeout())
-			_, err := rpctest.CallAddress(ctx, c.Nodes[1].Endpoint(), clustertest.Address(0), rpc.Join, body)
-			cancel()
-			if now := c.Nodes[0].Router().State().Nodes; err == nil || !slices.Equal(now, before.Nodes) {
-				t.Fatalf("%s: the request ended with %v, and the nodes are %+v", what, err, now)
+			for to := range c.Nodes { // A join list may name the node itself.
+				ctx, cancel := context.WithTimeout(t.Context(), c.Nodes[0].Router().Timeout())
+				_, err := rpctest.CallAddress(ctx, c.Nodes[1-to].Endpoint(), clustertest.Address(to), rpc.Join, body)
+				cancel()
+				if now := c.Nodes[0].Router().State().Nodes; err == nil || !slices.Equal(now, before.Nodes) {
+					t.Fatalf("%s: the request to node %d ended with %v, and the nodes are %+v", what, to, err, now)
+				}
 			}
 			if _, err := rpctest.Call(t.Context(), e, id, rpc.Ping, nil); err != nil {
 				t.Fatalf("%s: the node is unreachable: %v", what, err)
