@@ -5,6 +5,7 @@ import (
 
 	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
+	"kahuna/mvcc"
 )
 
 // The numbers refer to the package comment. The assertions see only the holders that an operation has read.
@@ -49,4 +50,41 @@ func (l *lock) assertNotShortened(h *foundHold, e expiry) {
 	if !attached && e.ttlMilli < h.TTLMilli {
 		invariants.Failf("acquiring lock %q again must not shorten the lease: %d ms after %d ms", l.name, e.ttlMilli, h.TTLMilli)
 	}
+}
+
+// DisturbedHolds returns the owners whose holds one operation has ended or given another time, for its rewrites of one
+// lock's records. others is set if it has also ended holds whose records it has left alone.
+func DisturbedHolds(rewrites []mvcc.Rewrite) (owners []string, others bool) {
+	oldRecords, newRecords := map[string]mvcc.Record{}, map[string]mvcc.Record{} // by Name.Sub
+	for _, r := range rewrites {
+		if _, again := oldRecords[string(r.Name.Sub)]; !again {
+			oldRecords[string(r.Name.Sub)] = r.Old
+		}
+		newRecords[string(r.Name.Sub)] = r.New
+	}
+	was, before := holdsAmong(oldRecords)
+	is, after := holdsAmong(newRecords)
+	for owner, h := range before {
+		if now := after[owner]; now.Token != h.Token || now.Granted != h.Granted || now.TTLMilli != h.TTLMilli {
+			owners = append(owners, owner)
+		}
+	}
+	return owners, len(before) < was.Holders() && is.list.id != was.list.id
+}
+
+// holdsAmong returns the state and the holds by owner that some records of a lock show. It ignores what it cannot decode.
+func holdsAmong(records map[string]mvcc.Record) (s State, holds map[string]Hold) {
+	holds = map[string]Hold{}
+	if rec, ok := records[""]; ok && !rec.Deleted {
+		s, _ = Decode(rec)
+	}
+	for _, h := range s.Holds {
+		holds[string(h.Owner)] = h
+	}
+	for owner, rec := range records {
+		if h, err := decodeHolder(rec); owner != "" && !rec.Deleted && err == nil && h.list == s.list.id {
+			holds[owner] = h.Hold
+		}
+	}
+	return s, holds
 }

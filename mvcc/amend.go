@@ -32,6 +32,7 @@ func (r *row) amended() bool { return r.next.TS == r.old.TS }
 
 // overwrite stores the current record of a name and leaves the history and the indexes alone.
 func (w Writer) overwrite(n op.Name, old *stored, rec Record) {
+	w.noteRewrite(n, old, &rec)
 	s := stored{Record: rec, early: old.early}
 	w.Batch.Set(storage.AppendCurrent(nil, n), s.encode())
 	if w.Notify != nil {

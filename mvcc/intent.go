@@ -142,6 +142,13 @@ func (w Writer) putIntent(i *intent) error {
 	if err != nil {
 		return err
 	}
+	if w.Rewrote != nil && i.format != readFormat {
+		last, err := i.lastWrite(w.Batch)
+		if err != nil {
+			return err
+		}
+		w.noteRewrite(n, &cur, new(version(&last, cur, i.Prewritten)))
+	}
 	if cur.intent {
 		was, err := loadIntent(w.Batch, n)
 		if err != nil {

@@ -39,12 +39,21 @@ type Change struct {
 	Origin *op.Origin
 }
 
+// Rewrite is a version or an intent together with the version that it replaces. Old is Deleted if there is none, and
+// may lack a Value that is stored in chunks.
+type Rewrite struct {
+	Name     op.Name
+	Old, New Record
+}
+
 // Writer writes versions and intents to a batch. Its callbacks may be nil.
 type Writer struct {
 	Batch  Batch
 	Notify func(Change)         // receives each new version
 	Count  func(intents int)    // receives each change in the number of intents
 	Fits   func(bytes int) bool // reports whether the batch has room
+	// Rewrote receives each write and each intent, except a read intent. Only assertions use it.
+	Rewrote func(Rewrite)
 	// Version selects the rules by which intents are resolved, expiry times are indexed and old
 	// versions are stored.
 	Version op.ClusterVersion
@@ -59,6 +68,14 @@ var ErrNoRoom = errors.New("mvcc: the operation's writes do not fit in the batch
 func (w Writer) countIntents(n int) {
 	if w.Count != nil {
 		w.Count(n)
+	}
+}
+
+func (w Writer) noteRewrite(n op.Name, old *stored, next *Record) {
+	if w.Rewrote != nil {
+		r := Rewrite{n, old.Record, *next}
+		r.Old.Deleted = old.Deleted || old.TS == 0
+		w.Rewrote(r)
 	}
 }
 
@@ -77,6 +94,7 @@ func rowBytes(n op.Name, keys int) int { return keys * (2*(len(n.Key)+len(n.Sub)
 // replace makes next the current version of a name and moves old to the history. had reports
 // whether the name had a current record. raw is the encoding of old, or nil. The batch may keep it.
 func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record, events op.Events) {
+	w.noteRewrite(n, &old, &next)
 	if had && old.TS > 0 {
 		w.archive(n, old, raw, &next)
 	} else if next.Deleted && n.Space == op.SpaceKey {

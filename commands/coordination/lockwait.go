@@ -76,7 +76,7 @@ func beginLeasedWait(ctx context.Context, c *command.Call, l wait.Lock, pre comm
 	w := &leasedWait{lock: l, call: c, pre: pre, began: time.Now()}
 	w.pre.Attach = new(*pre.Attach)
 	w.pre.Attach.Waits = true
-	w.lock.Preconditions, w.lock.Attach = pre.AppendOps(nil, nil), w.attach
+	w.lock.Preconditions, w.lock.Attach = w.pre.AppendOps(nil, nil), w.attach
 	w.ended, w.stop = c.Lessor.Watch(o.Lease)
 	grant, err := w.tryAcquire(ctx)
 	if err == nil && !grant.Done {

@@ -76,7 +76,7 @@ var layers = []layer{
 	{packages: in(cluster, "placement"), deterministic: true},
 	{packages: in(state, "fsm"), deterministic: true},
 	{packages: in(state, "recordcache"), deterministic: true},
-	{packages: []string{"txn"}, deterministic: true},
+	{packages: []string{"txn", "internal/guard"}, deterministic: true},
 	{packages: in(state, "datatypes", "hashes", "leases", "streams"), deterministic: true},
 	{packages: []string{"locks", "sequencer", state + "/keys"}, deterministic: true},
 	{packages: in(state, "collection"), deterministic: true},

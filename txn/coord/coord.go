@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/tso"
 	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
 	"kahuna/txn/contention"
@@ -22,6 +23,7 @@ import (
 type Router interface {
 	commit.Router
 	DoFirstRun(ctx context.Context, ops []op.Op, buf []op.Outcome) []op.Outcome
+	Facts() *guard.Facts
 	Timeout() time.Duration
 	Pace() *pace.Meter
 	WritersWait() bool

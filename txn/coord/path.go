@@ -23,6 +23,7 @@ type path byte
 const (
 	pathShared   path = 1 << iota // as a step of a commit that contended jobs share; see sharing.go
 	pathEntry                     // known operations in one log entry
+	pathGuarded                   // the same, with guards for the preconditions of other partitions; see guarded.go
 	pathDirect                    // known operations with intents
 	pathLeader                    // a function in one log entry; see leader.go
 	pathSnapshot                  // a function with intents; see txcommit.go
@@ -40,7 +41,9 @@ type execution struct {
 	c    *Coordinator
 	job  *Job
 	keys [][]byte // those that the next attempt is expected to use
-	out  Outcome  // of the last attempt
+	// unguarded are the keys of a job that may use guards, without those of its preconditions. It is empty for other jobs.
+	unguarded [][]byte
+	out       Outcome // of the last attempt
 	// crossed and shared describe the commit for Stats.
 	crossed, shared bool
 
@@ -63,9 +66,17 @@ func (c *Coordinator) Run(ctx context.Context, j *Job) (Outcome, error) {
 		c.stats.add(1, x.crossed, x.shared)
 	}
 	if j.Run == nil && c.sampleDue() && op.FirstWrite(j.Ops) >= 0 {
-		c.o.Sample(targetKeys(j.Ops, j.Watches), sampleOneIn)
+		c.o.Sample(x.inseparableKeys(), sampleOneIn)
 	}
 	return out, err
+}
+
+// inseparableKeys returns the keys of known operations whose separation would make their commit cross partitions.
+func (x *execution) inseparableKeys() [][]byte {
+	if len(x.unguarded) > 0 {
+		return x.unguarded
+	}
+	return targetKeys(x.job.Ops, x.job.Watches)
 }
 
 // newExecution declines the paths that do not suit a job on any layout.
@@ -78,8 +89,12 @@ func (c *Coordinator) newExecution(j *Job) execution {
 	writes := !known || op.FirstWrite(j.Ops) >= 0
 	standalone := func(o op.Op) bool { return op.Is(o, op.Standalone) }
 	simple := known && len(j.Ops) > 0 && c.withinLimits(j.Ops) && !slices.ContainsFunc(j.Ops, standalone)
+	if simple && c.mayGuard(j) {
+		x.unguarded = unguardedKeys(j)
+	}
 	x.declineUnless(pathShared, writes && j.Encode != nil && len(j.Watches) == 0 && c.sharing.serves())
 	x.declineUnless(pathEntry, simple && c.o.SingleEntry)
+	x.declineUnless(pathGuarded, len(x.unguarded) > 0)
 	x.declineUnless(pathDirect, simple && c.o.Direct && writes)
 	x.declineUnless(pathLeader, !known && c.o.Shipper != nil)
 	return x
@@ -102,11 +117,17 @@ func (c *Coordinator) withinLimits(ops []op.Op) bool {
 func (x *execution) choose() path {
 	may := func(p path) bool { return x.declined&p == 0 }
 	onePartition := len(x.keys) > 0 && !x.c.crosses(x.keys)
+	guarded, keys := may(pathGuarded) && !onePartition && !x.c.crosses(x.unguarded), x.keys
+	if guarded { // A guard does not contend for its lock or lease.
+		keys = x.unguarded
+	}
 	switch {
-	case may(pathShared) && x.c.hint(x.c.contended.Any(x.keys)):
+	case may(pathShared) && x.c.hint(x.c.contended.Any(keys)):
 		return pathShared
 	case may(pathEntry) && onePartition:
 		return pathEntry
+	case guarded:
+		return pathGuarded
 	case may(pathDirect) && !x.c.assertsAcrossPartitions(x.job.Ops):
 		return pathDirect
 	case may(pathLeader) && onePartition && len(x.keys) <= leaderNamesMax:
@@ -153,7 +174,9 @@ func (x *execution) attempt(ctx context.Context, p path) error {
 	case pathShared:
 		return x.share(ctx)
 	case pathEntry:
-		return x.entry(ctx)
+		return x.entry(ctx, x.job.Ops)
+	case pathGuarded:
+		return x.guarded(ctx)
 	case pathLeader:
 		return x.atLeader(ctx)
 	}
@@ -207,15 +230,17 @@ func (x *execution) backOff(ctx context.Context) bool {
 	return !time.Now().After(x.until) && clock.Pause(ctx, wait/2+rand.N(wait))
 }
 
-// entry commits known operations as an op.Multi.
-func (x *execution) entry(ctx context.Context) error {
-	out := x.c.do(ctx, &op.Multi{Ops: x.job.Ops, Watches: x.job.Watches})
+// entry commits the job's known operations, or a copy with guards, as an op.Multi.
+func (x *execution) entry(ctx context.Context, ops []op.Op) error {
+	out := x.c.do(ctx, &op.Multi{Ops: ops, Watches: x.job.Watches})
 	switch {
 	case errors.Is(out.Err, router.ErrParted):
 		return errDeclined
 	case errors.Is(out.Err, errTooLarge), out.Err == nil && out.Status == op.TooLarge:
 		x.declined |= pathDirect
 		return errDeclined
+	case out.Err == nil && out.Status == op.GuardRefused:
+		return errGuardRefused
 	case out.Err == nil && out.Status != op.OK:
 		return fmt.Errorf("coord: a single-entry transaction ended with status %d", out.Status)
 	}

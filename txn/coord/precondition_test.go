@@ -211,7 +211,7 @@ func TestHoldEndsAfterItsAssertion(t *testing.T) {
 // An intent on an asserted lock would delay its renewals until the transaction is resolved.
 func TestAssertionsLeaveNoIntents(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
-		w.reconfigure(func(o *coord.Options) { o.Direct = true })
+		w.reconfigure(func(o *coord.Options) { o.Direct, o.SingleEntry = true, false }) // as after refused guards
 		ops := []op.Op{set(w.keys[0], "v")}
 		for i, name := range byteKeys(w.keys[1:3]...) {
 			token := op.Timestamp(w.must(&op.LockAcquire{Name: name, Owner: name, TTLMilli: 60000})[0].Int)

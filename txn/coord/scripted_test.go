@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
 )
@@ -21,6 +22,7 @@ type scriptedRouter struct {
 	c       *Coordinator
 	ctx     context.Context
 	version *clusterversion.Tracker
+	facts   guard.Facts
 }
 
 func (s *scriptedRouter) DoFirstRun(ctx context.Context, ops []op.Op, _ []op.Outcome) []op.Outcome {
@@ -28,6 +30,8 @@ func (s *scriptedRouter) DoFirstRun(ctx context.Context, ops []op.Op, _ []op.Out
 }
 
 func (s *scriptedRouter) Version() *clusterversion.Tracker { return s.version }
+
+func (s *scriptedRouter) Facts() *guard.Facts { return &s.facts }
 
 type outcomes = committest.Outcomes
 

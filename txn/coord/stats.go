@@ -15,9 +15,11 @@ type Stats struct {
 	Shared   uint64 // those that were contended and shared their commit with other connections
 	// Conflicts counts the attempts that this node has repeated after a conflict.
 	Conflicts uint64
+	// GuardFallbacks counts the jobs that guards could not decide, and that have taken another path.
+	GuardFallbacks uint64
 }
 
-type counters struct{ commits, crossing, shared, conflicts atomic.Uint64 }
+type counters struct{ commits, crossing, shared, conflicts, fallbacks atomic.Uint64 }
 
 // sampleOneIn is the ratio of all transactions and pipelines to the sampled ones.
 const sampleOneIn = 32
@@ -28,7 +30,10 @@ func (c *Coordinator) sampleDue() bool { return c.o.Sample != nil && rand.N(samp
 // Stats returns the counters.
 func (c *Coordinator) Stats() Stats {
 	s := &c.stats
-	return Stats{Commits: s.commits.Load(), Crossing: s.crossing.Load(), Shared: s.shared.Load(), Conflicts: s.conflicts.Load()}
+	return Stats{
+		Commits: s.commits.Load(), Crossing: s.crossing.Load(), Shared: s.shared.Load(), Conflicts: s.conflicts.Load(),
+		GuardFallbacks: s.fallbacks.Load(),
+	}
 }
 
 // ContendedKeys returns up to n stored names on which transactions across partitions have recently

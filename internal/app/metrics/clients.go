@@ -33,6 +33,8 @@ func (c *Collector) transactionMetrics(e *scrape) {
 	e.counter("commits_shared_total", "Those of kahuna_commits_total that were contended and shared their commit with other connections.",
 		float64(s.Shared))
 	e.counter("transaction_conflicts_total", "Attempts of transactions and pipelines that ended in a conflict at this node.", float64(s.Conflicts))
+	e.counter("guard_fallbacks_total", "Writes of this node's clients that guards could not decide, and that needed a commit across partitions.",
+		float64(s.GuardFallbacks))
 }
 
 // commandBounds are the buckets of the latency histogram.

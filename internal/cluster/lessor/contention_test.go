@@ -32,22 +32,6 @@ func (w *world) is(what string, want bool) func(bool, error) {
 	}
 }
 
-func TestContendedLock(t *testing.T) {
-	run(t, 1, 2, func(t *testing.T, w *world) {
-		o := w.farLock()
-		w.is("a free lock", false)(w.lessor().Contended(t.Context(), o))
-		w.Do(0, &op.LockAcquire{Name: o.Name, Owner: []byte("reader"), TTLMilli: 60000, Shared: true})
-		w.is("a writer behind a reader", true)(w.lessor().Contended(t.Context(), o))
-		o.Shared = true
-		w.is("a second reader", false)(w.lessor().Contended(t.Context(), o))
-		go w.Nodes[0].Waits().Wait(t.Context(), &op.LockAcquire{Name: o.Name, Owner: []byte("writer"), TTLMilli: 60000})
-		time.Sleep(time.Second)
-		w.is("a reader behind a waiter", true)(w.lessor().Contended(t.Context(), o))
-		o.Owner = []byte("reader")
-		w.is("the holder", false)(w.lessor().Contended(t.Context(), o))
-	})
-}
-
 func TestOnlyAMarkedLeaseOfItsHolderSavesTheWrite(t *testing.T) {
 	run(t, 1, 1, func(t *testing.T, w *world) {
 		w.idle.Store(true)
@@ -93,25 +77,6 @@ func TestSliceReadsItsLeaseOnce(t *testing.T) {
 		if ended.Err() == nil {
 			t.Error("the waiter has missed the end of its lease")
 		}
-	})
-}
-
-func TestReleaseWithoutAHoldOnlyRaisesItsBarrier(t *testing.T) {
-	run(t, 1, 2, func(t *testing.T, w *world) {
-		o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 60000}
-		o.Since = w.Nodes[0].Router().Since(o.Name)
-		release := &op.LockRelease{Name: o.Name, Owner: o.Owner}
-		w.is("a free lock", true)(w.lessor().Released(t.Context(), release))
-		if out := w.Nodes[0].Router().Do(t.Context(), []op.Op{o})[0]; out.Done {
-			t.Error("a request from before the release has acquired the lock")
-		}
-
-		grant := func() { w.Do(0, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: 60000}) }
-		overtaken := lessor.New(&interruptedRouter{w.Nodes[0].Router(), grant}, w.coords[0], lessor.NewWaits(rpc.Peers{}))
-		defer overtaken.Close()
-		w.is("a grant just before the barrier", false)(overtaken.Released(t.Context(), release))
-		w.is("a hold", false)(w.lessor().Released(t.Context(), release))
-		w.expect(0, 1)
 	})
 }
 

@@ -34,8 +34,13 @@ func run(t *testing.T, nodes, partitions int, test func(t *testing.T, w *world))
 }
 
 func open(t *testing.T, dir string, nodes, partitions int) *world {
+	return openAt(t, dir, nodes, partitions, op.Newest)
+}
+
+func openAt(t *testing.T, dir string, nodes, partitions int, v op.ClusterVersion) *world {
 	w := &world{Cluster: clustertest.New(t, dir, nodes, partitions, 1), t: t, lessors: make([]atomic.Pointer[lessor.Service], nodes),
 		waits: make([]*lessor.Waits, nodes), coords: make([]*coord.Coordinator, nodes)}
+	w.Version = v
 	w.Tune = func(i int, cfg *node.Config) {
 		cfg.Store.MemTableBytes = 32 << 20
 		cfg.Register = func(peers rpc.Peers) { w.waits[i] = lessor.NewWaits(peers) }

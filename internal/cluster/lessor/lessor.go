@@ -14,7 +14,6 @@
 package lessor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -120,26 +119,6 @@ func (s *Service) SharePartition(a, b op.Name) bool {
 	return s.router.Partition(a) == s.router.Partition(b)
 }
 
-// Contended reports whether an acquisition on a lease would need an intent on a lock that others are using. It would
-// probably fail, and its intent would delay their grants and releases. The result is only a hint.
-func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error) {
-	if s.names.inUse(o.Target()) {
-		return true, nil
-	}
-	if s.SharePartition(o.Lease.Name(), o.Target()) {
-		return false, nil
-	}
-	out := s.router.Try(ctx, []op.Op{
-		&op.LockQueue{Name: o.Name, Limit: 1}, &op.Version{Name: o.Target()}, &op.LockInfo{Name: o.Name, Owner: o.Owner},
-	})
-	queue, record, ownHold := &out[0], &out[1], &out[2]
-	if ownHold.Found { // A holder needs no place in the queue, which may be full.
-		return false, nil
-	}
-	taken := record.Found && !o.Shared && o.Permits <= 1
-	return len(queue.Sub) > 0 || queue.PendingGrants() > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
-}
-
 // unavailable returns the error of a read that can save a write, if that write would fail too after a second timeout.
 func unavailable(err error) error {
 	if errors.Is(err, router.ErrClusterDown) {
@@ -148,53 +127,20 @@ func unavailable(err error) error {
 	return nil
 }
 
-// Released reports whether a release finds no hold, and has then raised its barrier. It writes no intent, so the
-// repetition of a slow release does not delay the lock's next holder. After false, the caller must run the release.
-func (s *Service) Released(ctx context.Context, o *op.LockRelease) (bool, error) {
-	info := &op.LockInfo{Name: o.Name, Owner: o.Owner}
-	barrier := &op.LockRelease{Name: o.Name, Owner: o.Owner, Token: 1} // No hold has this token.
-	for _, ops := range [][]op.Op{{info}, {barrier, info}} {           // A grant can come between the first read and the barrier.
-		results, err := do(ctx, s.router, ops...)
-		if err != nil || results[len(ops)-1].Found {
-			return false, unavailable(err)
-		}
-	}
-	return true, nil
-}
-
 // conflictAttempts is how often a transaction is passed to the coordinator, which itself retries
 // conflicts for a few seconds.
 const conflictAttempts = 3
 
 // Write runs preconditions (op.Precondition) and a final write atomically, with the results of
 // Coordinator.Atomic.
-//
-// The first precondition is evaluated at the commit point and needs no intent, so any number of writes can
-// share it. If the other operations are in another partition, they need intents. This node then runs
-// one such write per name at a time, because they would only abort each other. Leaving that to the
-// leaders' latches takes a quarter more CPU time, and would also latch the shared precondition. A write
-// that meets a pessimistic lock gives up its names, so that all such writes wait at the same time.
 func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
-	var unlocks []func()
-	unlockAll := func() {
-		for _, unlock := range unlocks {
-			unlock()
-		}
-		unlocks = nil
+	unlock, err := s.lockNames(ctx, ops)
+	if err != nil {
+		return nil, false, err
 	}
-	defer unlockAll()
-	primary := s.router.Partition(ops[0].Target())
-	for _, o := range ops[1:] {
-		if n := o.Target(); s.router.Partition(n) != primary {
-			unlock, err := s.names.lock(ctx, n)
-			if err != nil {
-				return nil, false, err
-			}
-			unlocks = append(unlocks, unlock)
-		}
-	}
+	defer unlock()
 	for attempt := 1; ; attempt++ {
-		out, err := s.coord.Run(ctx, &coord.Job{Ops: ops, BeforeWait: unlockAll})
+		out, err := s.coord.Run(ctx, &coord.Job{Ops: ops, BeforeWait: unlock})
 		if !errors.Is(err, coord.ErrConflict) || attempt == conflictAttempts {
 			return out.Results, out.Done, err
 		}

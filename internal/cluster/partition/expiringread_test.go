@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -33,6 +34,11 @@ func (w *expiryRig) Next(ctx context.Context, n int) (op.Timestamp, error) {
 		return w.stale, nil
 	}
 	return w.oracle.Next(ctx, n)
+}
+
+func (w *expiryRig) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := w.Next(ctx, n)
+	return first, nil, err
 }
 
 type rigHost struct {

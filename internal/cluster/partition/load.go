@@ -114,6 +114,11 @@ func (m *loadStats) sample(ops []op.Op) {
 
 // positionOf returns a copy of the position at which an operation starts.
 func positionOf(o op.Op) (op.Position, bool) {
+	if m, ok := o.(*op.Multi); ok { // After a split, guards replace its preconditions.
+		if i := slices.IndexFunc(m.Ops, func(sub op.Op) bool { return !op.Is(sub, op.Precondition) }); i >= 0 {
+			o = m.Ops[i]
+		}
+	}
 	if op.Is(o, op.Unsampled|op.Meta|op.Admin) {
 		return op.Position{}, false
 	}

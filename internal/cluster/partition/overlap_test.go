@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 )
 
@@ -31,6 +32,11 @@ func (o *distantOracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
 	time.Sleep(oracleRoundTrip/2 + before)
 	defer time.Sleep(oracleRoundTrip/2 + after)
 	return o.counterClock.Next(ctx, n)
+}
+
+func (o *distantOracle) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := o.Next(ctx, n)
+	return first, nil, err
 }
 
 func withDistantOracle(t *testing.T, test func(t *testing.T, r *Replica, o *distantOracle)) {

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -52,6 +53,7 @@ type draft struct {
 	// first is the first timestamp, which was allocated between asked and received, or 0.
 	first           op.Timestamp
 	asked, received time.Time
+	answers         guard.Answers // that came with these timestamps
 	err             error
 }
 
@@ -135,8 +137,8 @@ func (pr *proposer) newDraft(taken []*proposal.Pending) draft {
 }
 
 func (pr *proposer) requestTimestamps(d *draft) {
-	first, err := pr.cfg.Timestamps.Next(pr.ctx, d.count)
-	d.first, d.received = first, time.Now()
+	first, answers, err := pr.cfg.Timestamps.NextForEntry(pr.ctx, d.count, newNotice(d.taken))
+	d.first, d.answers, d.received = first, answers, time.Now()
 	if err != nil {
 		d.err = errors.Join(ErrNoTimestamp, err)
 	}
@@ -190,6 +192,7 @@ func (pr *proposer) buildEntry(d *draft) entry {
 	pr.deferExpiries(batches)
 	batches = proposal.DropWithdrawn(batches)
 	batches = proposal.DropRefusing(batches, first, d.asked, d.received)
+	pr.checkGuards(d, batches)
 	ops, bytes, count := 0, 32, 0
 	var requestIDs []fsm.RequestID
 	for _, p := range batches {

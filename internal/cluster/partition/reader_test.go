@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
@@ -96,6 +97,11 @@ func (c *overtakenClock) Next(ctx context.Context, n int) (op.Timestamp, error) 
 		(*then)()
 	}
 	return at, err
+}
+
+func (c *overtakenClock) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := c.Next(ctx, n)
+	return first, nil, err
 }
 
 // A read that meets an expired key runs at a timestamp. If a NOREV value is replaced after that, the

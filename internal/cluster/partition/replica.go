@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/cluster/upgrade/clusterversion"
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
@@ -29,6 +30,8 @@ type TimestampSource interface {
 	// Next allocates n consecutive timestamps and returns the first. They are larger than every
 	// timestamp allocated anywhere before the call.
 	Next(ctx context.Context, n int) (op.Timestamp, error)
+	// NextForEntry is Next for a log entry. The oracle serves the notice in the same step.
+	NextForEntry(ctx context.Context, n int, notice *guard.Notice) (op.Timestamp, guard.Answers, error)
 }
 
 // Config configures a replica.
@@ -90,6 +93,8 @@ type Limits struct {
 // do not fall when a replica is removed.
 type Metrics struct {
 	Commit histogram.Durations // from proposing a log entry until it is applied
+	// GuardsPassed and GuardsRefused count the writes with guards.
+	GuardsPassed, GuardsRefused atomic.Uint64
 	locktable.Metrics
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition/proposal"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -35,6 +36,11 @@ func (c *counterClock) Next(_ context.Context, n int) (op.Timestamp, error) {
 		return 0, errors.New("no leader of the clock")
 	}
 	return op.Timestamp(c.last.Add(uint64(n)) - uint64(n) + 1), nil
+}
+
+func (c *counterClock) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := c.Next(ctx, n)
+	return first, nil, err
 }
 
 // onReplica runs a test in a synctest bubble on the only replica of a partition that owns all keys.
@@ -221,6 +227,11 @@ func (c *heldClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
 		f(first)
 	}
 	return first, err
+}
+
+func (c *heldClock) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := c.Next(ctx, n)
+	return first, nil, err
 }
 
 // A snapshot never changes: a write with an earlier timestamp that arrives after the read gets a

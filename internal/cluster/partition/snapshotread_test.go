@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
@@ -23,6 +24,11 @@ func (c *slowClock) Next(ctx context.Context, n int) (op.Timestamp, error) {
 		f()
 	}
 	return ts, err
+}
+
+func (c *slowClock) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := c.Next(ctx, n)
+	return first, nil, err
 }
 
 // valueAt returns a key's value at a timestamp.

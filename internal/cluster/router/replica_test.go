@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -108,6 +109,11 @@ func TestSnapshotReadsThroughAFollower(t *testing.T) {
 type fixedTime op.Timestamp
 
 func (f fixedTime) Next(context.Context, int) (op.Timestamp, error) { return op.Timestamp(f), nil }
+
+func (f fixedTime) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := f.Next(ctx, n)
+	return first, nil, err
+}
 
 // withFixedTime returns another router for the replicas of a node.
 func withFixedTime(t *testing.T, n *node.Node) *router.Router {

@@ -79,7 +79,16 @@ func (q *request) run(ctx context.Context) []op.Outcome {
 	}
 	q.restoreRefusals()
 	q.noteBarriers()
+	q.learnFacts()
 	return q.out
+}
+
+func (q *request) learnFacts() {
+	for i, o := range q.ops {
+		if q.out[i].Err == nil {
+			q.r.facts.Learn(o, &q.out[i].Result)
+		}
+	}
 }
 
 // checkVersion fails if an operation does not exist at the cluster version. Commands check the

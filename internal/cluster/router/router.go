@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/base/async/workerpool"
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -72,6 +73,7 @@ type Router struct {
 	senderID   atomic.Uint64
 	since      atomic.Uint64 // See Since.
 	preempted  atomic.Uint64 // The last transaction whose locks a writer has taken away.
+	facts      guard.Facts
 	timers     timerPool
 	reads      ReplicaReader
 	leaders    *LeaderMonitor
@@ -108,6 +110,9 @@ func (r *Router) Pace() *pace.Meter { return &r.pace }
 
 // CheckDisk returns an error while an operation needs this node's disk, and that is too full for it.
 func (r *Router) CheckDisk(o op.Op) error { return r.checkDisk(o) }
+
+// Facts returns what the results of this node's writes have proved about locks and leases.
+func (r *Router) Facts() *guard.Facts { return &r.facts }
 
 // ReplicaReader returns the reader that serves READONLY connections from local replicas.
 func (r *Router) ReplicaReader() *ReplicaReader { return &r.reads }
@@ -172,22 +177,40 @@ func (r *Router) ReadAt(ctx context.Context, at op.Timestamp, ops []op.Op, wait 
 }
 
 // Now allocates n consecutive timestamps and returns the first. It retries until the timeout.
-func (r *Router) Now(ctx context.Context, n int) (op.Timestamp, error) {
+func (r *Router) Now(ctx context.Context, n int) (first op.Timestamp, err error) {
+	err = r.askOracle(ctx, func(ctx context.Context) (err error) {
+		first, err = r.timestamps.Next(ctx, n)
+		return err
+	})
+	return first, err
+}
+
+// NextForEntry is Now for a log entry; see partition.TimestampSource.
+func (r *Router) NextForEntry(ctx context.Context, n int, notice *guard.Notice) (first op.Timestamp, answers guard.Answers, err error) {
+	err = r.askOracle(ctx, func(ctx context.Context) (err error) {
+		first, answers, err = r.timestamps.NextForEntry(ctx, n, notice)
+		return err
+	})
+	return first, answers, err
+}
+
+// askOracle repeats a request for timestamps until it succeeds or the timeout has passed.
+func (r *Router) askOracle(ctx context.Context, ask func(context.Context) error) error {
 	began := time.Now()
 	ctx, cancel := context.WithDeadline(ctx, began.Add(r.timeout))
 	defer cancel()
-	first, err := r.timestamps.Next(ctx, n)
+	err := ask(ctx)
 	var backoff Backoff
 	for err != nil {
 		if !backoff.Pause(ctx, r.Table, fsm.Meta) {
 			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 				err = errors.New(noLeader)
 			}
-			return 0, fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %s", ErrClusterDown, Waited(began), Cause(err))
+			return fmt.Errorf("%w: no timestamp from the timestamp oracle within %v: %s", ErrClusterDown, Waited(began), Cause(err))
 		}
-		first, err = r.timestamps.Next(ctx, n)
+		err = ask(ctx)
 	}
-	return first, nil
+	return nil
 }
 
 // Next is Now. It makes the Router a timestamp source that waits out a change of the TSO leader.

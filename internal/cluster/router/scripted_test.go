@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -79,6 +80,11 @@ func (s *scripted) Next(context.Context, int) (op.Timestamp, error) {
 		return 0, partition.ErrNoTimestamp
 	}
 	return op.Timestamp(s.clock.Add(1)), nil
+}
+
+func (s *scripted) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := s.Next(ctx, n)
+	return first, nil, err
 }
 
 func (s *scripted) diskError(o op.Op) error {

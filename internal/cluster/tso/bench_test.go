@@ -28,7 +28,7 @@ import (
 // voters and the callers.
 func BenchmarkTimestampRPC(b *testing.B) {
 	leader := startVoters(b, 5)
-	request := codec.AppendUint(nil, 16)
+	request := codec.AppendUint(nil, 16, 0, 0, 0) // The notice is empty.
 	for _, callers := range []int{9, 27, 100} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
 			var endpoints []*rpc.Endpoint

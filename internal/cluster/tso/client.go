@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/workerpool"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -30,7 +31,7 @@ const (
 // one overlap. A caller never joins an RPC that was already sent, so its timestamp is greater than that
 // of any write acknowledged before it asked.
 type client struct {
-	fetch func(n int) (op.Timestamp, error)
+	fetch func(request) (grant, error)
 	// spacing returns the time between two RPCs, or 0 if they must not overlap.
 	spacing func() time.Duration
 	// slots has an element for each RPC in flight. Its capacity is fetchesMax.
@@ -44,30 +45,32 @@ type client struct {
 
 // batch is the requests that share one RPC.
 type batch struct {
-	n     int
-	first op.Timestamp
-	err   error
-	done  chan struct{}
+	request
+	first   op.Timestamp
+	answers guard.Answers
+	err     error
+	done    chan struct{}
 }
 
-func (c *client) next(ctx context.Context, n int) (op.Timestamp, error) {
-	b, offset := c.join(n)
+func (c *client) next(ctx context.Context, n int, notice *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	b, offset := c.join(n, notice)
 	select {
 	case <-b.done:
-		return b.first + op.Timestamp(offset), b.err
+		return b.first + op.Timestamp(offset), b.answers, b.err
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return 0, nil, ctx.Err()
 	}
 }
 
-func (c *client) join(n int) (b *batch, offset int) {
+func (c *client) join(n int, notice *guard.Notice) (b *batch, offset int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pending == nil {
 		c.pending = &batch{done: make(chan struct{})}
 	}
-	b, offset = c.pending, c.pending.n
-	b.n += n
+	b, offset = c.pending, int(c.pending.count)
+	b.count += uint64(n)
+	b.notice.Append(notice, offset)
 	if !c.busy {
 		c.busy = true
 		c.running.Go(c.run)
@@ -102,7 +105,8 @@ func (c *client) run() {
 }
 
 func (c *client) send(b *batch) {
-	b.first, b.err = c.fetch(b.n)
+	g, err := c.fetch(b.request)
+	b.first, b.answers, b.err = g.first, b.notice.Answers(g.latest), err
 	close(b.done)
 	<-c.slots
 }
@@ -116,82 +120,77 @@ func (s *Service) fetchSpacing() time.Duration {
 	return roundTrip / fetchesPerRoundTrip
 }
 
-// Late copy: it allocates timestamps that no node uses.
-var timestampsMethod = rpc.NewMethod[timestampsRequest, timestampsResponse](rpc.Timestamps)
+// The term of the response is 0 if a quorum has confirmed the leader. Otherwise the timestamps are valid only if the
+// caller knows no newer term of the meta group.
+// Late copy: it allocates timestamps that no node uses, and its announcements only refuse guards.
+var timestampsMethod = rpc.NewMethod[timestampsRequest, grant](rpc.Timestamps)
 
 type timestampsRequest struct {
-	count uint64
+	request
 	// voter is the caller's node ID if it offers to confirm the leader's term itself.
 	voter rpc.Raw
 }
 
-type timestampsResponse struct {
-	first op.Timestamp
-	// term is 0, and omitted, if a quorum has confirmed the leader. Otherwise the timestamps are
-	// valid only if the caller knows no newer term of the meta group.
-	term uint64 `codec:"omitempty"`
-}
-
-// fetchFromLeader requests n timestamps. It gives up when the leader changes, because the old one
+// fetchFromLeader requests timestamps. It gives up when the leader changes, because the old one
 // may never respond.
-func (s *Service) fetchFromLeader(n int) (op.Timestamp, error) {
+func (s *Service) fetchFromLeader(req request) (grant, error) {
 	ctx := s.deps.Routes.UntilLeaderChange(fsm.Meta)
 	node := s.deps.Routes.RemoteLeader(fsm.Meta)
 	if node == "" {
-		return 0, errNotLeader
+		return grant{}, errNotLeader
 	}
-	if first, ok := s.fetchAskingVoters(ctx, node, n); ok {
-		return first, nil
+	if g, ok := s.fetchAskingVoters(ctx, node, req); ok {
+		return g, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(max(2*time.Duration(s.lastFetch.Load()), fetchTimeoutMin), fetchTimeoutMax))
 	defer cancel()
 	began := time.Now()
 	defer func() { s.lastFetch.Store(int64(time.Since(began))) }()
-	return s.fetch(ctx, node, n)
+	return s.fetch(ctx, node, req)
 }
 
-// fetch requests n timestamps from a node. It first offers to confirm the leader's term itself. If
+// fetch requests timestamps from a node. It first offers to confirm the leader's term itself. If
 // it cannot confirm the term, it repeats the request without the offer, and the leader then contacts
 // a quorum.
-func (s *Service) fetch(ctx context.Context, node string, n int) (op.Timestamp, error) {
-	resp, err := s.fetchOnce(ctx, node, timestampsRequest{uint64(n), rpc.Raw(s.cfg.NodeID)})
+func (s *Service) fetch(ctx context.Context, node string, req request) (grant, error) {
+	resp, err := s.fetchOnce(ctx, node, timestampsRequest{req, rpc.Raw(s.cfg.NodeID)})
 	if errors.Is(err, errStaleTerm) {
-		resp, err = s.fetchOnce(ctx, node, timestampsRequest{count: uint64(n)})
+		resp, err = s.fetchOnce(ctx, node, timestampsRequest{request: req})
 	}
 	if err == nil {
 		s.voters.update(func(v *voterState) { v.needed = resp.term == 0 })
 	}
-	return resp.first, err
+	return resp, err
 }
 
 var errStaleTerm = errors.New("cannot confirm the term of the TSO leader")
 
-func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequest) (timestampsResponse, error) {
-	resp, err := timestampsMethod.Call(ctx, s.deps.Endpoint, node, req)
+func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequest) (grant, error) {
+	resp, err := s.callTimestamps(ctx, node, req)
 	if err != nil {
 		s.deps.Routes.ForgetHint(fsm.Meta, node)
 		return resp, err
 	}
 	s.witness.observe(resp.first+op.Timestamp(req.count)-1, 0) // This must precede the confirmation.
 	if resp.term != 0 && !s.confirmsTerm(resp.term) {
-		return timestampsResponse{}, errStaleTerm
+		return grant{}, errStaleTerm
 	}
 	return resp, nil
 }
 
-func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (resp timestampsResponse, err error) {
+func (s *Service) handleTimestamps(ctx context.Context, req timestampsRequest) (resp grant, err error) {
 	if req.count == 0 || req.count > countMax {
 		return resp, rpc.ErrBadRequest
 	}
 	s.deps.Routes.AwaitElection(ctx, fsm.Meta, s.oracle.leads)
-	g, err := s.oracle.nextUnconfirmed(ctx, int(req.count))
+	g, err := s.oracle.nextUnconfirmed(ctx, &req.request)
 	if err != nil {
 		return resp, refuseIfDeposed(err)
 	}
 	if s.termWithVoter(string(req.voter)) == g.term {
-		return timestampsResponse(g), nil
+		return g, nil
 	}
-	return timestampsResponse{first: g.first}, refuseIfDeposed(s.oracle.confirmTerm(ctx, g.term))
+	return grant{first: g.first, latest: g.latest}, refuseIfDeposed(s.oracle.confirmTerm(ctx, g.term))
 }
 
 // refuseIfDeposed marks errNotLeader as a refusal, and returns any other error unchanged.

@@ -31,7 +31,7 @@ func TestTimestampsOfADeposedLeader(t *testing.T) {
 		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
 		rpctest.Handle(other, rpc.Timestamps, func(_ context.Context, body []byte) ([]byte, error) {
 			asked.Add(1)
-			return binary.AppendUvarint(binary.AppendUvarint(nil, 77), said.Load()), nil
+			return codec.AppendUint(nil, 77, said.Load(), 0), nil
 		})
 		other.Serve()
 		defer other.Close()
@@ -51,12 +51,12 @@ func TestOnlyAVoterConfirmsTheTerm(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		meta := c.AwaitLeader(fsm.Meta)
 		asking := c.Nodes[(meta+1)%3]
-		for voter, more := range map[string]int{"": 0, "unknown": 0, asking.Stats().NodeID: 1} {
-			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(binary.AppendUvarint(nil, 1), voter...))
+		for voter, hasTerm := range map[string]bool{"": false, "unknown": false, asking.Stats().NodeID: true} {
+			answer, err := asking.TSO().Call(t.Context(), c.Nodes[meta].Stats().NodeID, append(codec.AppendUint(nil, 1, 0, 0, 0), voter...))
 			if err != nil {
 				t.Fatal(voter, err)
 			}
-			if _, n := binary.Uvarint(answer); len(answer)-n != more {
+			if _, n := binary.Uvarint(answer); (answer[n] != 0) != hasTerm {
 				t.Fatalf("%q: % x", voter, answer)
 			}
 		}
@@ -124,7 +124,7 @@ func TestDistantCallerRejectsADeposedLeader(t *testing.T) {
 		var term atomic.Uint64
 		other := rpc.New(c.Net.Node("elsewhere"), "deposed")
 		rpctest.Handle(other, rpc.TimestampsUnconfirmed, func(context.Context, []byte) ([]byte, error) {
-			response := codec.AppendBytes(codec.AppendUint(nil, 77, term.Load()), []byte("deposed"))
+			response := codec.AppendBytes(codec.AppendUint(nil, 77, term.Load(), 0), []byte("deposed"))
 			for i, n := range c.Nodes {
 				if i != leader {
 					response = codec.AppendBytes(response, []byte(n.Stats().NodeID))

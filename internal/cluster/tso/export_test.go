@@ -11,7 +11,8 @@ import (
 // Fetch requests timestamps from a node at an address.
 func (s *Service) Fetch(ctx context.Context, node, addr string, n int) (op.Timestamp, error) {
 	s.deps.Endpoint.AddAddress(node, addr)
-	return s.fetch(ctx, node, n)
+	g, err := s.fetch(ctx, node, request{count: uint64(n)})
+	return g.first, err
 }
 
 // FetchAskingVoters requests a timestamp from a distant node at an address. It leaves the state of
@@ -19,9 +20,10 @@ func (s *Service) Fetch(ctx context.Context, node, addr string, n int) (op.Times
 func (s *Service) FetchAskingVoters(ctx context.Context, node, addr string) (op.Timestamp, bool) {
 	s.deps.Endpoint.AddAddress(node, addr)
 	own := &Service{cfg: s.cfg, deps: s.deps, local: s.local, voters: voterMemory{state: voterState{needed: true}}}
-	_, _ = unconfirmedMethod.Call(ctx, s.deps.Endpoint, node, 1) // This measures the round trip.
-	own.fetchAskingVoters(ctx, node, 1)                          // This learns the term and the voters.
-	return own.fetchAskingVoters(ctx, node, 1)
+	_, _ = unconfirmedMethod.Call(ctx, s.deps.Endpoint, node, request{count: 1}) // This measures the round trip.
+	own.fetchAskingVoters(ctx, node, request{count: 1})                          // This learns the term and the voters.
+	g, ok := own.fetchAskingVoters(ctx, node, request{count: 1})
+	return g.first, ok
 }
 
 // Call sends a timestamp request with the given body.

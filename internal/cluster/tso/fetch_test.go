@@ -66,8 +66,8 @@ func TestCallerWitnessesBeforeItConfirms(t *testing.T) {
 		a, b := f.lead("a"), f.nodes["b"]
 		var seen op.Timestamp
 		b.onGroupCall = func() { seen = b.witness.get().seen }
-		if first, err := b.fetchFromLeader(10); err != nil || seen != first+9 || a.readIndexes.Load() != 0 {
-			t.Errorf("the caller had witnessed %d when it confirmed ten timestamps from %d: %v", seen, first, err)
+		if g, err := b.fetchFromLeader(request{count: 10}); err != nil || seen != g.first+9 || a.readIndexes.Load() != 0 {
+			t.Errorf("the caller had witnessed %d when it confirmed ten timestamps from %d: %v", seen, g.first, err)
 		}
 	})
 }
@@ -77,16 +77,16 @@ func TestCallerWithNewerTerm(t *testing.T) {
 	onFixture(t, "abc", func(f *fixture) {
 		a, b := f.lead("a"), f.nodes["b"]
 		b.term.Store(2)
-		if ts, err := b.fetchFromLeader(1); err != nil || ts == 0 || a.readIndexes.Load() != 1 {
-			t.Errorf("with a quorum: %d, %v", ts, err)
+		if ts, err := b.fetchFromLeader(request{count: 1}); err != nil || ts.first == 0 || a.readIndexes.Load() != 1 {
+			t.Errorf("with a quorum: %+v, %v", ts, err)
 		}
 		a.noQuorum.Store(true)
-		if ts, err := b.fetchFromLeader(1); err == nil || b.hintsLost.Load() != 1 {
-			t.Errorf("without a quorum: %d, %v", ts, err)
+		if ts, err := b.fetchFromLeader(request{count: 1}); err == nil || b.hintsLost.Load() != 1 {
+			t.Errorf("without a quorum: %+v, %v", ts, err)
 		}
 		f.metaLeader.set("")
-		if ts, err := b.fetchFromLeader(1); !errors.Is(err, errNotLeader) {
-			t.Errorf("without a leader: %d, %v", ts, err)
+		if ts, err := b.fetchFromLeader(request{count: 1}); !errors.Is(err, errNotLeader) {
+			t.Errorf("without a leader: %+v, %v", ts, err)
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestLeaderConfirmsUnlessTheCallerCan(t *testing.T) {
 			a := f.lead("a")
 			tc.spoil(a)
 			a.noQuorum.Store(true)
-			resp, err := a.handleTimestamps(f.ctx, timestampsRequest{tc.count, rpc.Raw(tc.voter)})
+			resp, err := a.handleTimestamps(f.ctx, timestampsRequest{request{count: tc.count}, rpc.Raw(tc.voter)})
 			if !errors.Is(err, tc.want) || err == nil && resp.term != 1 || errors.Is(err, raftgroup.ErrUnreachable) != (name == "follower") {
 				t.Errorf("%s: got %+v, %v; want %v", name, resp, err, tc.want)
 			}
@@ -127,7 +127,7 @@ func TestFetchTimeoutGrows(t *testing.T) {
 		f.lead("a")
 		f.setDelays("a", time.Hour)
 		for _, want := range []time.Duration{300 * ms, 600 * ms, 1200 * ms, 2000 * ms, 2000 * ms} {
-			if took := timed(func() { _, _ = f.nodes["b"].fetchFromLeader(1) }); took != want {
+			if took := timed(func() { _, _ = f.nodes["b"].fetchFromLeader(request{count: 1}) }); took != want {
 				t.Errorf("the request ended after %v, want %v", took, want)
 			}
 		}

@@ -67,7 +67,7 @@ func onFixture(t *testing.T, ids string, test func(f *fixture)) {
 		time.Sleep(time.Until(noon))
 		ctx, cancel := context.WithCancel(t.Context())
 		f := &fixture{t: t, ctx: ctx, nodes: map[string]*fakeNode{}}
-		f.state = &placement.State{MetaVoters: strings.Split(ids, ""), Ranges: []placement.Range{{ID: 1}, {ID: 2}}}
+		f.state = &placement.State{Version: op.Newest, MetaVoters: strings.Split(ids, ""), Ranges: []placement.Range{{ID: 1}, {ID: 2}}}
 		f.voters.set(f.state.MetaVoters)
 		for _, id := range f.state.MetaVoters {
 			f.state.Nodes = append(f.state.Nodes, placement.Node{ID: id, Status: placement.Active})

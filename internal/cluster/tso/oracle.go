@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
+	"kahuna/internal/guard"
 	"kahuna/internal/op"
 )
 
@@ -54,6 +55,8 @@ type oracle struct {
 	proposed   time.Duration // When the last one began, on the monotonic clock.
 	poll       *obstacle     // The poll of the wall clocks that allocations wait for, or nil.
 	running    sync.WaitGroup
+
+	announced guard.Table
 
 	fastPath    partition.LeaderEpoch // The leader epoch that may use the fast path, or zero.
 	revocations uint64                // How many times the fast path was revoked.
@@ -107,6 +110,7 @@ func (o *oracle) lead(l leadership) error {
 	o.term, o.bound, o.reach, o.raiseTook = l.term, l.bound, l.reach, l.commitTook
 	o.revokeLocked()
 	o.last = l.highWater
+	o.announced.RaiseFloor(l.highWater)
 	o.time = timeBase{origin: max(l.origin, timeOf(l.highWater)-mono), since: mono}
 	o.watchForStep(wallOrigin(o.clock).high)
 	return nil
@@ -192,22 +196,36 @@ func (o *oracle) approximateLocked() op.Timestamp {
 	return max(o.last, timestampAt(o.time.at(o.clock.Mono())))
 }
 
-// grant is a range of allocated timestamps. It is valid once a quorum has confirmed its term.
-type grant struct {
-	first op.Timestamp
-	term  uint64
+// request asks for consecutive timestamps. Nodes exchange it in the order of its fields.
+type request struct {
+	count  uint64
+	notice guard.Notice
 }
 
-// Next allocates n consecutive timestamps and returns the first.
-func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
-	g, err := o.nextUnconfirmed(ctx, n)
+// grant is a range of allocated timestamps. It is valid once a quorum has confirmed its term. Nodes exchange it in the
+// order of its fields.
+type grant struct {
+	first  op.Timestamp
+	term   uint64
+	latest []op.Timestamp // see guard.Table.Serve
+}
+
+// next serves a request.
+func (o *oracle) next(ctx context.Context, req *request) (grant, error) {
+	g, err := o.nextUnconfirmed(ctx, req)
 	if err != nil {
-		return 0, err
+		return grant{}, err
 	}
 	if err := o.confirmTerm(ctx, g.term); err != nil {
-		return 0, err
+		return grant{}, err
 	}
-	return g.first, nil
+	return g, nil
+}
+
+// Next allocates n consecutive timestamps that are not for a log entry, and returns the first.
+func (o *oracle) Next(ctx context.Context, n int) (op.Timestamp, error) {
+	g, err := o.next(ctx, &request{count: uint64(n)})
+	return g.first, err
 }
 
 // confirmTerm has a quorum witness all allocated timestamps, and confirm that this node leads in term.
@@ -221,10 +239,10 @@ func (o *oracle) confirmTerm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// nextUnconfirmed is like Next, but the caller must confirm the leadership.
-func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (grant, error) {
+// nextUnconfirmed is like next, but the caller must confirm the leadership.
+func (o *oracle) nextUnconfirmed(ctx context.Context, req *request) (grant, error) {
 	for {
-		g, wait, err := o.take(n)
+		g, wait, err := o.take(req)
 		if err != nil || wait == nil {
 			return g, err
 		}
@@ -240,13 +258,13 @@ func (o *oracle) nextUnconfirmed(ctx context.Context, n int) (grant, error) {
 }
 
 // take allocates timestamps, or returns the obstacle to wait for.
-func (o *oracle) take(n int) (g grant, wait *obstacle, err error) {
+func (o *oracle) take(req *request) (g grant, wait *obstacle, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.takeLocked(n)
+	return o.takeLocked(req)
 }
 
-func (o *oracle) takeLocked(n int) (g grant, wait *obstacle, err error) {
+func (o *oracle) takeLocked(req *request) (g grant, wait *obstacle, err error) {
 	if o.term == 0 {
 		return g, nil, errNotLeader
 	}
@@ -262,7 +280,7 @@ func (o *oracle) takeLocked(n int) (g grant, wait *obstacle, err error) {
 		return g, pause, nil
 	}
 	first := max(o.last+1, now)
-	end := first + op.Timestamp(n)
+	end := first + op.Timestamp(req.count)
 	if end > op.MaxTimestamp {
 		return g, nil, errors.New("timestamps are exhausted")
 	}
@@ -271,7 +289,7 @@ func (o *oracle) takeLocked(n int) (g grant, wait *obstacle, err error) {
 		return g, o.proposal, nil
 	}
 	o.last = end - 1
-	return grant{first, o.term}, nil, nil
+	return grant{first, o.term, o.announced.Serve(&req.notice, first, o.last)}, nil, nil
 }
 
 // requestPoll asks for a poll of the wall clocks. The caller must hold mu.
@@ -319,7 +337,7 @@ func (o *oracle) nextLocal(t partition.LeaderEpoch, n int) (first op.Timestamp, 
 	if o.fastPath != t {
 		return 0, false
 	}
-	g, wait, err := o.takeLocked(n)
+	g, wait, err := o.takeLocked(&request{uint64(n), guard.Notice{Everything: true}}) // The fast path has no notice.
 	return g.first, wait == nil && err == nil
 }
 

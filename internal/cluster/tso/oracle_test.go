@@ -347,7 +347,7 @@ func TestOracleStaysBelowTheBound(t *testing.T) {
 			}
 		}
 		allocates := func(n int) bool {
-			_, wait, err := o.take(n)
+			_, wait, err := o.take(&request{count: uint64(n)})
 			return wait == nil && err == nil
 		}
 		lead(1)
@@ -399,13 +399,13 @@ func TestOracleStepsBeyondLagMax(t *testing.T) {
 			defer o.close()
 			next(t, o, 1)
 			c.step(lag)
-			_, first, _ := o.take(1)
-			_, second, _ := o.take(1)
+			_, first, _ := o.take(&request{count: 1})
+			_, second, _ := o.take(&request{count: 1})
 			if step, _ := o.steer(pollOf(c, 1)); step != want || (first != nil) != (want > 0) || first != second {
 				t.Errorf("a lag of %v causes a step of %v, and allocations wait: %t", lag, step, first != nil)
 			}
 			c.step(time.Hour)
-			_, wait, _ := o.take(1)
+			_, wait, _ := o.take(&request{count: 1})
 			if wait == nil {
 				t.Fatalf("after a lag of %v, the oracle ignores a step", lag)
 			}
@@ -424,7 +424,7 @@ func TestOracleIgnoresOutvotedClock(t *testing.T) {
 		c.step(time.Hour)
 		_, _ = o.steer(pollOf(c, 3, -time.Hour, -time.Hour))
 		c.step(time.Hour)
-		if _, wait, err := o.take(1); wait != nil || err != nil {
+		if _, wait, err := o.take(&request{count: 1}); wait != nil || err != nil {
 			t.Errorf("the allocation waits: %v", err)
 		}
 	})
@@ -456,7 +456,7 @@ func TestOracleLimits(t *testing.T) {
 		if err := o.lead(leadership{term: 3, bound: op.MaxTimestamp, highWater: op.MaxTimestamp - 2, reach: reach{least: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
-		if g, wait, err := o.take(2); err == nil {
+		if g, wait, err := o.take(&request{count: 2}); err == nil {
 			t.Errorf("at the end of time: %+v, %v", g, wait)
 		}
 	})
@@ -471,8 +471,8 @@ func TestOracleProposesOneBoundAtATime(t *testing.T) {
 			time.Sleep(ms)
 			return until, nil
 		}
-		_, first, _ := o.take(1)
-		if _, second, _ := o.take(1); first == nil || second != first {
+		_, first, _ := o.take(&request{count: 1})
+		if _, second, _ := o.take(&request{count: 1}); first == nil || second != first {
 			t.Error("the two allocations do not wait for the same proposal")
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -124,6 +125,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	s.client.running = workerpool.NewFuncs(ctx)
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
+	s.registerV8()
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)
 	queryWitnessMethod.Handle(deps.Endpoint, s.handleQueryWitness)
 	syncWitnessMethod.Handle(deps.Endpoint, s.handleSyncWitness)
@@ -150,10 +152,17 @@ func (s *Service) Close() {
 
 // Next allocates n consecutive timestamps and returns the first. It does not retry.
 func (s *Service) Next(ctx context.Context, n int) (op.Timestamp, error) {
-	if r := s.local.replica(fsm.Meta); r != nil && r.Leads() {
-		return s.oracle.Next(ctx, n)
+	first, _, err := s.NextForEntry(ctx, n, &guard.Notice{})
+	return first, err
+}
+
+// NextForEntry is Next for a log entry; see partition.TimestampSource.
+func (s *Service) NextForEntry(ctx context.Context, n int, notice *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	if r := s.local.replica(fsm.Meta); r == nil || !r.Leads() {
+		return s.client.next(ctx, n, notice)
 	}
-	return s.client.next(ctx, n)
+	g, err := s.oracle.next(ctx, &request{uint64(n), *notice})
+	return g.first, notice.Answers(g.latest), err
 }
 
 // Near reports whether this node and a quorum of the meta group's voters, which includes the leader,

@@ -125,7 +125,7 @@ func TestNoTimestampsWithoutBound(t *testing.T) {
 		onFixture(t, "a", func(f *fixture) {
 			a := f.lead("a")
 			spoil(a)
-			if g, err := a.oracle.nextUnconfirmed(f.ctx, 1); err == nil {
+			if g, err := a.oracle.nextUnconfirmed(f.ctx, &request{count: 1}); err == nil {
 				t.Errorf("%s: got %+v", name, g)
 			}
 		})

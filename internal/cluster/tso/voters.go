@@ -36,8 +36,8 @@ const (
 )
 
 var (
-	// Late copy: it allocates timestamps that no node uses.
-	unconfirmedMethod = rpc.NewMethod[rpc.Uint, unconfirmedResponse](rpc.TimestampsUnconfirmed)
+	// Late copy: see timestampsMethod.
+	unconfirmedMethod = rpc.NewMethod[request, unconfirmedResponse](rpc.TimestampsUnconfirmed)
 	// confirmTermMethod returns 1 if the node knows no term of the meta group above the requested one.
 	// Late copy: it only reads.
 	confirmTermMethod = rpc.NewMethod[rpc.Uint, rpc.Uint](rpc.ConfirmMetaTerm)
@@ -45,24 +45,23 @@ var (
 
 // unconfirmedResponse holds timestamps that are valid only if a majority of the voters confirms term.
 type unconfirmedResponse struct {
-	first  op.Timestamp
-	term   uint64
+	grant
 	voters []string `codec:"rest"`
 }
 
-func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp unconfirmedResponse, err error) {
+func (s *Service) handleUnconfirmed(ctx context.Context, req request) (resp unconfirmedResponse, err error) {
 	r := s.local.replica(fsm.Meta)
 	switch {
-	case count == 0 || count > countMax:
+	case req.count == 0 || req.count > countMax:
 		return resp, rpc.ErrBadRequest
 	case r == nil:
 		return resp, rpc.Refuse(errNotLeader)
 	}
-	g, err := s.oracle.nextUnconfirmed(ctx, int(count))
+	g, err := s.oracle.nextUnconfirmed(ctx, &req)
 	if err != nil {
 		return resp, refuseIfDeposed(err)
 	}
-	if !s.reservation.use(s.deps.Clock.Mono(), g.first+op.Timestamp(count)) {
+	if !s.reservation.use(s.deps.Clock.Mono(), g.first+op.Timestamp(req.count)) {
 		if err := s.oracle.confirmTerm(ctx, g.term); err != nil {
 			return resp, refuseIfDeposed(err)
 		}
@@ -72,7 +71,7 @@ func (s *Service) handleUnconfirmed(ctx context.Context, count rpc.Uint) (resp u
 	if term, _, err := r.Group().QuorumWith(""); err != nil || term != g.term {
 		return resp, rpc.Refuse(errNotLeader)
 	}
-	return unconfirmedResponse{first: g.first, term: g.term, voters: voters}, nil
+	return unconfirmedResponse{g, voters}, nil
 }
 
 // reservation is the range of timestamps that a majority has witnessed in advance. The voters that a
@@ -162,12 +161,12 @@ func (m *voterMemory) update(change func(*voterState)) {
 	change(&m.state)
 }
 
-// fetchAskingVoters requests n timestamps from a distant leader in one round trip. If it returns
+// fetchAskingVoters requests timestamps from a distant leader in one round trip. If it returns
 // false, the caller must make an ordinary request.
-func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (first op.Timestamp, ok bool) {
+func (s *Service) fetchAskingVoters(ctx context.Context, leader string, req request) (g grant, ok bool) {
 	v, roundTrip := s.voters.load(), s.deps.Endpoint.RoundTrip(leader)
 	if !v.needed || roundTrip < distantRoundTrip || time.Now().Before(v.pausedUntil) {
-		return 0, false
+		return grant{}, false
 	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -183,10 +182,10 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 			}
 		})
 	}
-	resp, err := unconfirmedMethod.Call(ctx, s.deps.Endpoint, leader, rpc.Uint(n))
+	resp, err := s.callUnconfirmed(ctx, leader, req)
 	if err == nil && (resp.term != term || !slices.Equal(resp.voters, v.voters)) {
 		s.voters.update(func(next *voterState) { next.term, next.voters = resp.term, resp.voters })
-		return 0, false
+		return grant{}, false
 	}
 	if err == nil {
 		calls.Wait()
@@ -195,12 +194,12 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, n int) (
 			confirmed = append(confirmed, s.cfg.NodeID)
 		}
 		if isMajority(confirmed, resp.voters) {
-			return resp.first, true
+			return resp.grant, true
 		}
 	}
 	// Requests that have asked the same voters count as one failure.
 	s.voters.update(func(next *voterState) { next.failures, next.pausedUntil = v.failures+1, time.Now().Add(askVotersPause) })
-	return 0, false
+	return grant{}, false
 }
 
 // choose returns the voters that form a majority together with the leader and this node.

@@ -19,11 +19,11 @@ func TestUnconfirmedTimestampsAreReserved(t *testing.T) {
 		f.voters.set([]string{"a", "b", "c"})
 		a.noQuorum.Store(true)
 		a.reservation.end.Store(uint64(f.in(0)) + 10)
-		resp, err := a.handleUnconfirmed(f.ctx, 10)
+		resp, err := a.handleUnconfirmed(f.ctx, request{count: 10})
 		if err != nil || resp.first != f.in(0) || resp.term != 1 || !slices.Equal(resp.voters, f.voters.get()) {
 			t.Errorf("within the reservation: %+v, %v", resp, err)
 		}
-		if resp, err := a.handleUnconfirmed(f.ctx, 1); !errors.Is(err, errNoQuorum) {
+		if resp, err := a.handleUnconfirmed(f.ctx, request{count: 1}); !errors.Is(err, errNoQuorum) {
 			t.Errorf("beyond the reservation: %+v, %v", resp, err)
 		}
 	})
@@ -47,7 +47,7 @@ func TestUnconfirmedRequestIsRefused(t *testing.T) {
 		onFixture(t, "abc", func(f *fixture) {
 			a := f.lead("a")
 			tc.spoil(a)
-			if resp, err := a.handleUnconfirmed(f.ctx, tc.count); !errors.Is(err, tc.want) {
+			if resp, err := a.handleUnconfirmed(f.ctx, request{count: uint64(tc.count)}); !errors.Is(err, tc.want) {
 				t.Errorf("%s: got %+v, %v; want %v", name, resp, err, tc.want)
 			}
 		})
@@ -115,7 +115,7 @@ func onDistantFixture(t *testing.T, roundTrip time.Duration, test func(f *fixtur
 		f.setDelays("acde", roundTrip)
 		f.lead("a")
 		for range 2 {
-			if _, err := f.nodes["b"].fetchFromLeader(1); err != nil {
+			if _, err := f.nodes["b"].fetchFromLeader(request{count: 1}); err != nil {
 				f.t.Fatal(err)
 			}
 		}
@@ -142,7 +142,7 @@ func TestCallerCountsConfirmations(t *testing.T) {
 	} {
 		onDistantFixture(t, 10*ms, func(f *fixture, b *fakeNode) {
 			tc.change(f)
-			if ts, ok := b.fetchAskingVoters(f.ctx, "a", 1); ok != tc.want || ok && ts == 0 {
+			if ts, ok := b.fetchAskingVoters(f.ctx, "a", request{count: 1}); ok != tc.want || ok && ts.first == 0 {
 				t.Errorf("%s: got %d, %t", name, ts, ok)
 			}
 		})
@@ -157,14 +157,14 @@ func TestCallerReplacesADeadVoter(t *testing.T) {
 	for _, dead := range []string{"a", "c"} {
 		onDistantFixture(t, 10*ms, func(f *fixture, b *fakeNode) {
 			f.nodes[dead].down.Store(true)
-			b.fetchAskingVoters(f.ctx, "a", 1)
+			b.fetchAskingVoters(f.ctx, "a", request{count: 1})
 			f.nodes["a"].down.Store(false)
 			before := f.nodes["a"].received.Load()
-			if _, ok := b.fetchAskingVoters(f.ctx, "a", 1); ok || f.nodes["a"].received.Load() != before {
+			if _, ok := b.fetchAskingVoters(f.ctx, "a", request{count: 1}); ok || f.nodes["a"].received.Load() != before {
 				t.Errorf("after a failure of %s, the caller asks again at once", dead)
 			}
 			time.Sleep(askVotersPause)
-			if _, ok := b.fetchAskingVoters(f.ctx, "a", 1); !ok || f.nodes["d"].received.Load() != 1 {
+			if _, ok := b.fetchAskingVoters(f.ctx, "a", request{count: 1}); !ok || f.nodes["d"].received.Load() != 1 {
 				t.Errorf("after a failure of %s, the caller does not ask the next voter", dead)
 			}
 		})
@@ -175,16 +175,16 @@ func TestCallerReplacesADeadVoter(t *testing.T) {
 func TestCallerAsksVotersOnlyIfItHelps(t *testing.T) {
 	for roundTrip, want := range map[time.Duration]bool{distantRoundTrip - 2: false, distantRoundTrip: true} {
 		onDistantFixture(t, roundTrip, func(f *fixture, b *fakeNode) {
-			if _, ok := b.fetchAskingVoters(f.ctx, "a", 1); ok != want || (b.fetchSpacing() == roundTrip/fetchesPerRoundTrip) != want {
+			if _, ok := b.fetchAskingVoters(f.ctx, "a", request{count: 1}); ok != want || (b.fetchSpacing() == roundTrip/fetchesPerRoundTrip) != want {
 				t.Errorf("with a round trip of %v: asked the voters: %t, spacing %v", roundTrip, ok, b.fetchSpacing())
 			}
 			f.voters.set([]string{"a", "b", "c"})
 			for range 2 {
-				if _, err := b.fetchFromLeader(1); err != nil {
+				if _, err := b.fetchFromLeader(request{count: 1}); err != nil {
 					f.t.Fatal(err)
 				}
 			}
-			if _, ok := b.fetchAskingVoters(f.ctx, "a", 1); ok {
+			if _, ok := b.fetchAskingVoters(f.ctx, "a", request{count: 1}); ok {
 				t.Error("a caller that forms a quorum with the leader asks the voters")
 			}
 		})

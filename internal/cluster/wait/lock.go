@@ -100,21 +100,26 @@ func (w *lockWait) seniority() time.Duration { return w.Waited + w.s.deps.Mono()
 
 func (w *lockWait) partition() uint32 { return w.s.router.Partition(w.Acquire.Target()) }
 
-// fitsOneEntry reports whether the lock's leader can make the grant alone.
-func (w *lockWait) fitsOneEntry() bool {
-	return w.Acquire.Lease == 0 || w.s.router.Partition(w.Acquire.Lease.Name()) == w.partition()
+// callPreconditions returns the preconditions of a call, with guards for those of another partition. ok is false if this
+// node lacks a fact for that, so that the lock's leader cannot make the grant alone.
+func (w *lockWait) callPreconditions() (ops []op.Op, ok bool) {
+	id := w.partition()
+	foreign := func(n op.Name) bool { return w.s.router.Partition(n) != id }
+	ops, unknown := w.s.router.Facts().Substitute(w.Preconditions, w.Acquire.Target(), foreign)
+	return ops, len(unknown) == 0
 }
 
 // call makes a call, or a watch if that is not possible. A call to another node is possible while fewer than
 // limit direct calls are in flight.
 func (w *lockWait) call(limit int64) {
 	s, id := w.s, w.partition()
-	if !w.fitsOneEntry() {
+	preconditions, ok := w.callPreconditions()
+	if !ok {
 		w.watch()
 		return
 	}
 	if replica := s.deps.Replica(id); replica != nil && replica.Leads() {
-		w.callLocal(replica)
+		w.callLocal(replica, preconditions)
 		return
 	}
 	node := s.router.Leaders().Leader(id)
@@ -124,17 +129,17 @@ func (w *lockWait) call(limit int64) {
 	}
 	s.directCalls.Add(1)
 	s.running.Go(func() {
-		res, err := w.callRemote(node, id)
+		res, err := w.callRemote(node, id, preconditions)
 		s.directCalls.Add(-1)
 		w.called(res, err)
 	})
 }
 
-func (w *lockWait) callLocal(replica *partition.Replica) {
-	call := locktable.Call{Acquire: w.Acquire, Preconditions: w.Preconditions, Waited: w.seniority()}
+func (w *lockWait) callLocal(replica *partition.Replica, preconditions []op.Op) {
+	call := locktable.Call{Acquire: w.Acquire, Preconditions: preconditions, Waited: w.seniority()}
 	replica.Locks().Wait(w.ctx, call, func(res op.Result, err error) {
 		if res.Done && !cancelled(w.ctx) {
-			w.then(op.Outcome{Result: res})
+			w.report(op.Outcome{Result: res})
 			return
 		}
 		w.s.running.Go(func() {
@@ -161,7 +166,8 @@ func (w *lockWait) called(res op.Result, err error) {
 }
 
 func (w *lockWait) condition() turnCondition {
-	return turnCondition{acquire: w.Acquire, keep: w.Keep, oneEntry: w.fitsOneEntry()}
+	_, oneEntry := w.callPreconditions()
+	return turnCondition{acquire: w.Acquire, keep: w.Keep, oneEntry: oneEntry}
 }
 
 func (w *lockWait) watch() {
@@ -248,6 +254,12 @@ func (w *lockWait) finish(out op.Outcome) {
 	default:
 		out = op.Outcome{Err: errCancelled}
 	}
+	w.report(out)
+}
+
+// report delivers the outcome. The router has not seen the grant of a call, so it learns that fact here.
+func (w *lockWait) report(out op.Outcome) {
+	w.s.router.Facts().Learn(w.Acquire, &out.Result)
 	w.then(out)
 }
 

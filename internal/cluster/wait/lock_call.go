@@ -18,13 +18,13 @@ import (
 // callRemote makes a call at another node. If the response is missing, it cancels the call through the log,
 // which either returns the grant or refuses the call from then on. Its results are those of
 // locktable.Table.Wait.
-func (w *lockWait) callRemote(node string, id uint32) (op.Result, error) {
+func (w *lockWait) callRemote(node string, id uint32, preconditions []op.Op) (op.Result, error) {
 	ctx, cancel := w.writeContext(2 * finalAttemptTimeout) // The second half is for the cancellation.
 	defer cancel()
 	shipper := w.s.deps.Shipper
 	var lost error
 	send := func(request op.RequestID) (res op.Result, _ error) {
-		res, lost = w.send(ctx, node, id, request)
+		res, lost = w.send(ctx, node, id, request, preconditions)
 		return res, lost
 	}
 	return shipper.WithRequestID(ctx, send, func(request op.RequestID) (op.Result, error) {
@@ -43,10 +43,10 @@ func (w *lockWait) callRemote(node string, id uint32) (op.Result, error) {
 }
 
 // send sends a call and waits for its response. It gives up when another node leads, or the wait is ended early.
-func (w *lockWait) send(ctx context.Context, node string, id uint32, request op.RequestID) (op.Result, error) {
+func (w *lockWait) send(ctx context.Context, node string, id uint32, request op.RequestID, preconditions []op.Op) (op.Result, error) {
 	s, left := w.s, remaining(w.ctx)+time.Millisecond // The leader receives whole milliseconds.
 	req := lockRequest{partition: id, id: request, timeout: left, keep: w.Keep, waited: w.seniority()}
-	req.preconditions, req.acquire = w.Preconditions, w.Acquire
+	req.preconditions, req.acquire = preconditions, w.Acquire
 	if left > waitSlice+freshWait { // A short rest is not worth another attempt.
 		req.timeout, req.keep = waitSlice, true
 	}

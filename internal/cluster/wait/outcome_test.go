@@ -17,6 +17,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/ship"
+	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
@@ -68,6 +69,11 @@ func (l *scriptedLeader) Next(context.Context, int) (op.Timestamp, error) {
 		return 0, partition.ErrNoTimestamp
 	}
 	return scriptedNow, nil
+}
+
+func (l *scriptedLeader) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
+	first, err := l.Next(ctx, n)
+	return first, nil, err
 }
 
 func respond(res op.Result) (rpc.Raw, error) {

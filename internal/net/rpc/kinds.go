@@ -11,7 +11,6 @@ type Kind byte
 // All RPC methods. The package in parentheses declares the request and response types.
 const (
 	Read             Kind = 0x21 // Serve forwarded reads at the leader (router).
-	Timestamps       Kind = 0x22 // Allocate timestamps (tso).
 	Join             Kind = 0x23 // Add a node to the cluster or update its addresses (membership).
 	NodeStatus       Kind = 0x24 // Return what changed in the node's status (nodestatus).
 	GroupMembers     Kind = 0x25 // Return the members of a group that the node leads (replicas).
@@ -50,7 +49,11 @@ const (
 	NodeWorkload   Kind = 0x71 // Return the node's utilization and a sample of its transactions (nodestatus).
 	PauseBalancing Kind = 0x77 // Make the meta leader postpone the balancing of leaders (controller).
 
-	TimestampsUnconfirmed Kind = 0x57 // Allocate timestamps whose term the caller confirms (tso).
+	TimestampsV8            Kind = 0x22 // Timestamps without a notice (tso).
+	TimestampsUnconfirmedV8 Kind = 0x57 // TimestampsUnconfirmed without a notice (tso).
+
+	Timestamps            Kind = 0x5b // Allocate timestamps (tso).
+	TimestampsUnconfirmed Kind = 0x5c // Allocate timestamps whose term the caller confirms (tso).
 	ConfirmMetaTerm       Kind = 0x58 // Report whether the node knows no newer term of the meta group (tso).
 	QueryWitness          Kind = 0x59 // Return the highest timestamp that the node has seen (tso).
 	SyncWitness           Kind = 0x5a // Return the leader's highest timestamp to a restarted node (tso).
@@ -91,7 +94,7 @@ const (
 // transport does not queue them behind data.
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
-	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm, QueryWitness, SyncWitness,
+	case Timestamps, TimestampsUnconfirmed, TimestampsV8, TimestampsUnconfirmedV8, ConfirmMetaTerm, QueryWitness, SyncWitness,
 		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, Ping, RelayControl:
 		return true
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/internal/state/datatypes"
@@ -38,6 +39,7 @@ type applier struct {
 	cause        op.Op             // the operation being applied
 	began        op.Timestamp      // its first timestamp
 	origin       *op.Origin        // of the latest change
+	rewrites     []mvcc.Rewrite    // of the operation, if assertions are on
 
 	effects
 }
@@ -192,6 +194,9 @@ func (a *applier) apply(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, err
 	}
 	if err == nil {
 		err = leases.Count(b.writer, a.changes[before:])
+	}
+	if invariants.Enabled {
+		a.assertAnnounced(o)
 	}
 	b.resultBytes += op.ResultSize(&r)
 	return outcome(r, err)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 
+	"kahuna/internal/base/invariants"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/internal/storage"
@@ -71,6 +72,9 @@ type entryBatch struct {
 func (a *applier) entryBatch(b *storage.Batch) *entryBatch {
 	own := &entryBatch{Batch: b, cache: a.cache, flushes: &a.next.Flushes.Pending, long: isLong(a.entry)}
 	own.writer = mvcc.Writer{Batch: own, Notify: a.recordChange, Count: a.countIntents, Fits: own.fits}
+	if invariants.Enabled {
+		own.writer.Rewrote = a.noteRewrite
+	}
 	return own
 }
 

@@ -9,6 +9,9 @@ import (
 
 // run runs an operation on the applier's working set.
 func (a *applier) run(o op.Op) (op.Result, error) {
+	if o.Kind() == op.KindGuard {
+		return a.passGuard(), nil
+	}
 	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
 		return a.runTimed(o)
 	}
@@ -29,7 +32,11 @@ func (a *applier) runTimed(o op.Op) (op.Result, error) {
 			return op.Result{}, err
 		}
 	}
-	res, err := runOn(leaseView{&a.work, a}, o)
+	v := leaseView{&a.work, a}
+	res, err := runOn(v, o)
+	if err == nil {
+		err = a.markFact(v, o, &res)
+	}
 	if release, ok := o.(*op.LockRelease); ok && err == nil && !res.Done && a.next.Version >= op.V6 {
 		res.TS, err = locks.RaiseBarrier(&a.work, release)
 	}

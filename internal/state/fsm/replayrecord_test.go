@@ -327,6 +327,7 @@ func (r *logRecorder) scriptLocksAndLeases() {
 		&op.Multi{Ops: []op.Op{&op.LeaseAttach{Member: key}, &op.Set{Key: name, Lease: lease}}},
 		&op.Multi{Ops: []op.Op{&op.LeaseAttach{Member: hold, Waits: true}, acquire}}, (*op.LockRenew)(acquire),
 		&op.LeaseAttach{Member: op.Member{ID: lease, Name: op.Key(owner)}, Ahead: op.LeaseNamesMax})
+	r.script(&op.Multi{Ops: []op.Op{&op.Guard{At: name, Since: 1, Cells: []op.Cell{2}}, &op.LeaseHeld{ID: lease}}})
 	r.script(&op.LeaseRenew{ID: lease, Rebind: true}, &op.LeaseHeld{ID: lease}, &op.LeaseAttached{Member: key}, &op.LeaseNames{ID: lease, Limit: 9})
 	r.script(&op.LeaseSeal{ID: lease}, &op.LeaseAttach{Member: key},
 		&op.LeaseRelease{Member: key}, &op.LeaseRelease{Member: hold, Cause: op.EndRevoke},

@@ -1,6 +1,10 @@
 package leases
 
-import "kahuna/internal/base/invariants"
+import (
+	"kahuna/internal/base/invariants"
+	"kahuna/internal/op"
+	"kahuna/mvcc"
+)
 
 // The numbers refer to the package comment. Invariants 1 and 3 span partitions, so no operation can assert them.
 
@@ -24,4 +28,14 @@ func (l *lease) assertAmendable() {
 	if l.TTLMilli != l.loaded.TTLMilli || l.Binding != l.loaded.Binding || l.Sealed {
 		invariants.Failf("a new length, binding or seal of lease %q must make a version: %+v becomes %+v", l.name.Key, l.loaded, l.LeaseState)
 	}
+}
+
+// Disturbs reports whether a rewrite of a lease's record or of an attachment can make a precondition false.
+func Disturbs(r *mvcc.Rewrite) bool {
+	if r.Old.Deleted || r.New.Deleted || r.Name.Space == op.SpaceAttach {
+		return !r.Old.Deleted && r.New.Deleted
+	}
+	was, _ := op.DecodeLease(r.Old.Value) // The operation reports damage.
+	is, _ := op.DecodeLease(r.New.Value)
+	return was.Sealed != is.Sealed || was.Binding != is.Binding || string(was.User) != string(is.User) || was.Waited && !is.Waited
 }

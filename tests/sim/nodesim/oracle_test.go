@@ -3,6 +3,7 @@ package nodesim
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,7 +30,7 @@ type oracleNetwork struct {
 
 func (n oracleNetwork) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	switch kind := rpc.Kind(request[0]); {
-	case kind != rpc.Timestamps && kind != rpc.TimestampsUnconfirmed:
+	case !slices.Contains([]rpc.Kind{rpc.Timestamps, rpc.TimestampsUnconfirmed, rpc.TimestampsV8, rpc.TimestampsUnconfirmedV8}, kind):
 	case n.w.oracle.down.Load():
 		n.w.load.Count("timestamp requests failed", 1)
 		return nil, simnet.ErrReset

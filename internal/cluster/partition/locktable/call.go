@@ -74,12 +74,12 @@ func (c *call) pending(inTurn bool) *proposal.Pending {
 }
 
 // WriteResult converts the log's result for the write of a Call to that of Table.Wait. A write that has
-// not got the lock, or whose precondition has failed, ends with op.Again.
+// not got the lock, or whose precondition or guard has failed, ends with op.Again.
 func WriteResult(logged op.Result) op.Result {
 	if logged.Done && len(logged.Sub) > 0 {
 		logged = logged.Sub[len(logged.Sub)-1]
 	}
-	if logged.Status == op.OK && !logged.Done {
+	if logged.Status == op.OK && !logged.Done || logged.Status == op.GuardRefused {
 		return op.Result{Status: op.Again}
 	}
 	return logged

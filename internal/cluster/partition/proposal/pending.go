@@ -75,8 +75,36 @@ func (p *Pending) Timestamps() (n int) {
 
 // Replace replaces the operations of a request that is not queued by as many others.
 func (p *Pending) Replace(ops fsm.RequestBatch) {
+	p.Ops = ops
+	p.encode(ops)
+}
+
+// Reject makes the selected operations end with a status instead of being applied. Only the proposer may call it. It
+// leaves Ops alone, which other goroutines read.
+func (p *Pending) Reject(status op.Status, selected func(op.Op) bool) {
+	if ops, changed := rejecting(p.Ops, status, selected); changed {
+		p.encode(ops)
+	}
+}
+
+// rejecting returns ops, or a copy with an op.Reject in the place of each selected operation.
+func rejecting(ops []op.Op, status op.Status, selected func(op.Op) bool) (_ []op.Op, changed bool) {
+	for i, o := range ops {
+		if !selected(o) {
+			continue
+		}
+		if !changed {
+			ops, changed = slices.Clone(ops), true
+		}
+		ops[i] = &op.Reject{Status: status}
+	}
+	return ops, changed
+}
+
+// encode replaces the operations in Encoded by as many others.
+func (p *Pending) encode(ops fsm.RequestBatch) {
 	rest := p.Encoded
-	p.Ops, p.Encoded = ops, nil
+	p.Encoded = nil
 	for range p.Batches {
 		var old fsm.RequestBatch
 		old, rest, _ = fsm.DecodeBatch(rest) // Only the length is needed.
@@ -92,12 +120,7 @@ func (p *Pending) Rejecting(status op.Status, selected func(op.Op) bool) *Pendin
 	if !p.state.CompareAndSwap(stateQueued, stateProposed) {
 		c.state.Store(stateWithdrawn)
 	}
-	ops := slices.Clone(p.Ops)
-	for i, o := range ops {
-		if selected(o) {
-			ops[i] = &op.Reject{Status: status}
-		}
-	}
+	ops, _ := rejecting(p.Ops, status, selected)
 	c.Replace(ops)
 	return c
 }
