@@ -132,7 +132,10 @@ func (r *stageRun) measureCell(ctx context.Context, j job, plan load.Plan, label
 		run = load.RunPoisson
 		plan.Rate = t.group.setup.Rate
 	}
+	// The count of logged operations spans the whole run, because a scrape under load would blur the ends of the window.
+	m.begin.readLogged(ctx, t.inst)
 	result := run(ctx, plan, workers, window)
+	m.end.readLogged(ctx, t.inst)
 	round := roundOf(result, m)
 	profiling.Wait()
 	if round.Layout = layout; layout != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,11 +31,11 @@ func (b *bench) find(ctx context.Context, name string) (system.System, error) {
 		program, err := b.etcdProgram(ctx)
 		return system.NewEtcd(program), err
 	case system.ZooKeeper:
-		if _, err := os.Stat(system.ZooKeeperJar); err != nil {
+		if _, err := os.Stat(system.ZooKeeperJar); err != nil && b.options.zooKeeper == "" {
 			return system.System{}, fmt.Errorf("%s: %w", system.ZooKeeperJar, errMissing)
 		}
 		java, err := inPath("java")
-		return system.NewZooKeeper(java), err
+		return system.NewZooKeeper(java, cmp.Or(b.options.zooKeeper, system.ZooKeeperJar)), err
 	}
 	return system.System{}, fmt.Errorf("unknown system %q", name)
 }

@@ -22,10 +22,10 @@ const (
 // grows reports whether the target is the cluster of the part "scale" that has default settings.
 func (t *target) grows() bool { return t.group.part == report.Scale && t.group.setup.Splits }
 
-// grow keeps the targets that grow under load until they have chosen their layout.
+// grow keeps the clusters that grow under the load of routed clients until they have chosen their layout.
 func (r *stageRun) grow(ctx context.Context) {
 	for _, t := range r.targets {
-		if !t.grows() || t.lost {
+		if !t.grows() || t.lost || !system.Routed(t.found.Name) {
 			continue
 		}
 		if err := r.growTarget(ctx, t); err != nil && ctx.Err() == nil {
@@ -45,12 +45,25 @@ func (r *stageRun) awaitSpread(ctx context.Context) {
 	}
 }
 
-// growTarget runs the first workload until every node leads, the layout rests, or the time of --grow has passed.
+// growLoad returns the workloads that run together while a cluster grows. These are the first of the given ones or, with
+// --workloads, all of them with equal shares of the clients.
+func (o *options) growLoad(workloads []workload.Workload) (mix []workload.Workload) {
+	if o.workloads == nil {
+		return workloads[:1]
+	}
+	for _, w := range workloads {
+		w.Clients /= len(workloads)
+		mix = append(mix, w)
+	}
+	return mix
+}
+
+// growTarget runs the growLoad until every node leads, the layout rests, or the time of --grow has passed.
 func (r *stageRun) growTarget(ctx context.Context, t *target) error {
 	began, changed := time.Now(), time.Now()
 	var last system.Layout
 	for time.Since(began) < r.options.grow && time.Since(changed) < growRest && (last.Leaders() < len(t.inst.Addrs) || last.Pending != "") {
-		workers, err := workload.Workers(ctx, t.driver, t.group.workloads[0])
+		workers, err := workload.Workers(ctx, t.driver, r.options.growLoad(t.group.workloads)...)
 		if err != nil {
 			return err
 		}

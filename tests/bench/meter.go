@@ -24,6 +24,8 @@ type counters struct {
 	nodes          []system.Usage // of each server process
 	syncs          float64
 	syncsOK        bool
+	logged         float64
+	loggedOK       bool
 }
 
 // readUsage is called right at each end of the measured time.
@@ -47,6 +49,11 @@ func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 	c.syncs, c.syncsOK = inst.Syncs(ctx)
 }
 
+// readLogged is called before the workers start and after they have ended.
+func (c *counters) readLogged(ctx context.Context, inst *system.Instance) {
+	c.logged, c.loggedOK = inst.Logged(ctx)
+}
+
 // roundOf computes the metrics of a round.
 func roundOf(r load.Result, m meter) report.Round {
 	out := report.Round{Note: r.FirstWrong, Series: r.Series, Metrics: report.Metrics{
@@ -65,6 +72,9 @@ func roundOf(r load.Result, m meter) report.Round {
 	out.Metrics[report.P999Ms] = milliseconds(r.Latency.Quantile(0.999))
 	out.Metrics[report.MaxMs] = milliseconds(r.Latency.Max())
 	m.add(out.Metrics, ops)
+	if m.begin.loggedOK && m.end.loggedOK {
+		out.Metrics[report.Logged] = (m.end.logged - m.begin.logged) / float64(r.All)
+	}
 	return out
 }
 

@@ -53,6 +53,7 @@ type options struct {
 	noIdle        bool
 	kahuna        string // path of a built binary; empty: build it
 	etcd          string // path of a built binary; empty: build it
+	zooKeeper     string // class path; empty: that of Debian's package
 	baseline      string // path of a second Kahuna binary; empty: none
 	baselineParts []string
 	noCollection  bool
@@ -90,8 +91,9 @@ stores:      one node of Kahuna and of etcd, with values of 4,000 bytes and with
 pessimistic: BEGIN PESSIMISTIC on one node, with and without contention
 partitions:  3 nodes with one partition and with six, also with transactions that contend across them
 delay:       3 nodes with the delays of --round-trips between them
-scale:       the capacity of --scale-nodes nodes for SET, GET and locks, against as many nodes in clusters of three,
-             with --clients routed or plain clients per node; one cluster starts from default settings
+scale:       the capacity of --scale-nodes nodes for SET, GET, locks and fenced writes, against as many nodes in clusters of three,
+             with --clients routed or plain clients per node; one cluster starts from default settings, and grows
+             under SET, or under all that --workloads selects
 sustained:   pipelined SET on 3 nodes with --large-keys for the time of --sustain, and again ten minutes later
              while the cluster collects those versions; other parts run in between
 cloud:       the latency of writes that arrive at random, on capped disks: the workloads disk-1 and disk-3 write large values
@@ -138,6 +140,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
 	fs.StringVar(&raw.baselineParts, "baseline-parts", strings.Join(allParts, ","), "comma-separated parts in which --baseline runs")
 	fs.StringVar(&o.etcd, "etcd", "", "path of an etcd binary (default: build the one of tests/bench/etcd, or else the one in PATH)")
+	fs.StringVar(&o.zooKeeper, "zookeeper", "", "Java class path of ZooKeeper and its dependencies (default: "+system.ZooKeeperJar+")")
 	fs.StringVar(&o.dir, "dir", ".", "directory for the data of all servers, on the disk to be measured")
 	fs.StringVar(&o.tables, "tables", "", "also write the tables to this file; like --json and --plots, it is updated after each part")
 	fs.StringVar(&o.json, "json", "", "write all measurements to this JSON file")

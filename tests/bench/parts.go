@@ -122,13 +122,10 @@ func (o *options) scaleStages() (stages []stage) {
 	if o.grow > 0 {
 		setups = append(setups, report.Setup{Nodes: nodes, Partitions: 1, Keys: workload.Keys, Splits: true})
 	}
-	workloads := o.selected(o.clients*nodes, workload.IDSet, workload.IDGet, workload.IDLock)
+	workloads := o.selected(o.clients*nodes, report.ScaleWorkloads...)
 	for _, program := range o.included(system.Kahuna, system.Baseline) {
 		for _, setup := range setups {
 			systems := []string{system.Counterpart(system.KahunaRouted, program), program}
-			if setup.Splits {
-				systems = systems[:1]
-			}
 			stages = append(stages, stage{rounds: 2, measure: 1500 * time.Millisecond, groups: []group{{report.Scale, setup, systems, workloads}}})
 		}
 	}

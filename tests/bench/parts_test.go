@@ -41,7 +41,7 @@ func TestStages(t *testing.T) {
 			"2x1s; 3 clusters of 3 nodes, 1 partition, 10,000 keys: [kahuna-routed kahuna] set/450",
 			"2x1s; 3 clusters of 3 nodes, 3 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
 			"2x1s; 9 nodes, 9 partitions, 10,000 keys: [kahuna-routed kahuna] set/450",
-			"2x1s; 9 nodes, 1 partition at the start, 10,000 keys: [kahuna-routed] set/450"},
+			"2x1s; 9 nodes, 1 partition at the start, 10,000 keys: [kahuna-routed kahuna] set/450"},
 		"--parts recipes --workloads ^mutex$|watch-1": {
 			"3x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] mutex/50 watch-1/1"},
@@ -82,6 +82,25 @@ func TestStages(t *testing.T) {
 	}
 	if got := describeStages(t, "--baseline old"); len(got) != 18 {
 		t.Errorf("the default parts have %d stages, want 18: %q", len(got), got)
+	}
+}
+
+func TestGrowLoad(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--parts scale":                   " set/450",
+		"--parts scale --workloads lock-": " lock-leased/225 lock-fenced/225",
+	} {
+		o, err := parseOptions(strings.Fields(flags), io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got string
+		for _, w := range o.growLoad(o.stages()[0].groups[0].workloads) {
+			got += fmt.Sprintf(" %s/%d", w.ID, w.Clients)
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", flags, got, want)
+		}
 	}
 }
 

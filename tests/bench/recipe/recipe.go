@@ -70,6 +70,9 @@ var All = []Recipe{
 			return h.Put(c.key, next)
 		})
 	}),
+	locking("own-lock", "A lock for each client", false, func(c *client) error {
+		return c.locked(false, func(Hold) error { return nil })
+	}),
 	locking("fenced", "A lock for each client, and a fenced write", false, func(c *client) error {
 		return c.locked(false, func(h Hold) error { return h.Put(c.key, "0") })
 	}),

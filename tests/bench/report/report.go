@@ -25,7 +25,8 @@ const (
 	ClientCPU    Metric = "client_cpu_us_per_op"  // the bench itself
 	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
 	Syncs        Metric = "fsyncs_per_op"
-	Conflicts    Metric = "conflicts" // transactions that the server has aborted
+	Logged       Metric = "logged_per_op" // as system.Instance.Logged
+	Conflicts    Metric = "conflicts"     // transactions that the server has aborted
 	Operations   Metric = "operations"
 	Errors       Metric = "errors" // error replies and wrong ones
 )

@@ -39,13 +39,13 @@ func capacity(c *Cell, reports []*Report) float64 {
 	return slices.Min(controls) / c.Median[BusiestCPU]
 }
 
-// scaleWorkloads are the columns of the table of capacities.
-var scaleWorkloads = []string{workload.IDSet, workload.IDGet, workload.IDLock}
+// ScaleWorkloads are the workloads of the part Scale, and the columns of its table.
+var ScaleWorkloads = []string{workload.IDSet, workload.IDGet, workload.IDLock, workload.IDLeasedLock, workload.IDFencedLock}
 
 // writeScale writes the capacities of each large cluster.
 func writeScale(b *strings.Builder, reports []*Report) {
 	header := []string{"Cluster and clients", "Partitions"}
-	for _, id := range scaleWorkloads {
+	for _, id := range ScaleWorkloads {
 		header = append(header, "`"+id+"`")
 	}
 	writeHeader(b, 1, append(header, "Mean")...)
@@ -72,7 +72,7 @@ func writeCapacities(b *strings.Builder, r *Report, name string, reports []*Repo
 	all := Row{Setup: r.Setup, Cells: cells}
 	line := []string{all.ScaleLabel(), all.partitions()}
 	sum, complete := 0.0, true
-	for _, id := range scaleWorkloads {
+	for _, id := range ScaleWorkloads {
 		one := capacity(r.Cell(name, id), reports)
 		line = append(line, positive(one))
 		sum += one
@@ -80,7 +80,7 @@ func writeCapacities(b *strings.Builder, r *Report, name string, reports []*Repo
 	}
 	mean := "-"
 	if complete {
-		mean = number(sum / float64(len(scaleWorkloads)))
+		mean = number(sum / float64(len(ScaleWorkloads)))
 	}
 	row(b, append(line, mean)...)
 }

@@ -17,6 +17,7 @@ func TestCapacity(t *testing.T) {
 		}
 		return &Report{Part: Scale, Setup: s, GrownS: 400, Cells: []*Cell{
 			busy(system.KahunaRouted, "set", set), busy(system.KahunaRouted, "get", get), busy(system.KahunaRouted, "lock", 2*set),
+			busy(system.KahunaRouted, "lock-leased", 3*set), busy(system.KahunaRouted, "lock-fenced", 3*get),
 			busy(system.Kahuna, "set", plainSet)}}
 	}
 	var b strings.Builder
@@ -25,8 +26,8 @@ func TestCapacity(t *testing.T) {
 		scale(Setup{Nodes: 9, Partitions: 9}, 20, 20, 40), scale(Setup{Nodes: 9, Partitions: 1, Splits: true}, 30, 0, 60),
 	})
 	for _, want := range []string{
-		"| 9 nodes, 9 partitions, routed |  | 3.00 | 2.00 | 3.00 | 2.67 |", "| 9 nodes, 9 partitions, plain |  | 1.50 | - | - | - |",
-		"| 9 nodes, default settings, routed |  | 2.00 | - | 2.00 | - |", "after 400 s",
+		"| 9 nodes, 9 partitions, routed |  | 3.00 | 2.00 | 3.00 | 3.00 | 2.00 | 2.60 |", "| 9 nodes, 9 partitions, plain |  | 1.50 | - | - | - | - | - |",
+		"| 9 nodes, default settings, routed |  | 2.00 | - | 2.00 | 2.00 | - | - |", "after 400 s",
 	} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("missing %q in\n%s", want, &b)

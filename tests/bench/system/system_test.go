@@ -3,6 +3,9 @@ package system
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,6 +50,34 @@ func TestSumSyncs(t *testing.T) {
 	}
 	if _, ok := sumSamples(syncCounters, "go_goroutines 5\n"); ok {
 		t.Error("no sync counter, but a sum")
+	}
+}
+
+func TestLoggedSumsAllNodes(t *testing.T) {
+	inst := &Instance{System: System{kahuna: true}}
+	var node *httptest.Server
+	for range 3 {
+		node = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, "kahuna_operations_written_total 7\nkahuna_operations_read_total 100\n")
+		}))
+		defer node.Close()
+		inst.Listen = append(inst.Listen, []string{node.Listener.Addr().String()})
+	}
+	if n, ok := inst.Logged(t.Context()); !ok || n != 21 {
+		t.Errorf("%v %v, want 21", n, ok)
+	}
+	node.Close()
+	if n, ok := inst.Logged(t.Context()); ok {
+		t.Errorf("a node is down, but the sum is %v", n)
+	}
+}
+
+func TestParseTransactions(t *testing.T) {
+	if n, ok := parseTransactions("Outstanding: 0\nZxid: 0x20000001f\nMode: follower\n"); !ok || n != 31 {
+		t.Errorf("%v %v, want 31", n, ok)
+	}
+	if _, ok := parseTransactions(""); ok {
+		t.Error("no zxid, but a count")
 	}
 }
 

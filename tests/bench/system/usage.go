@@ -112,6 +112,29 @@ func (i *Instance) Syncs(ctx context.Context) (n float64, ok bool) {
 	return sumSamples(syncCounters, body)
 }
 
+var loggedCounter = regexp.MustCompile(`(?m)^kahuna_operations_written_total (\S+)$`)
+
+// Logged returns the number of operations in all logs of Kahuna, or of transactions in the log of ZooKeeper.
+// Replicas of one log count once. ok is false for other systems, and if a node does not answer.
+func (i *Instance) Logged(ctx context.Context) (sum float64, ok bool) {
+	if i.System.Name == ZooKeeper {
+		status, _ := zooKeeperStatus(i.Addrs[0]) // After an error, the status has no zxid.
+		return parseTransactions(status)
+	}
+	if !i.System.kahuna {
+		return 0, false
+	}
+	for _, addrs := range i.Listen {
+		body, _ := httpGet(ctx, "http://"+addrs[i.System.metrics]+"/metrics") // After an error, the body has no sample.
+		n, ok := sumSamples(loggedCounter, body)
+		if !ok {
+			return 0, false
+		}
+		sum += n
+	}
+	return sum, true
+}
+
 // sumSamples adds up the values that the first group of pattern matches.
 func sumSamples(pattern *regexp.Regexp, metrics string) (sum float64, ok bool) {
 	for _, m := range pattern.FindAllStringSubmatch(metrics, -1) {

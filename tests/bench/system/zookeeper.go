@@ -7,6 +7,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -15,12 +17,12 @@ import (
 const ZooKeeperJar = "/usr/share/java/zookeeper.jar"
 
 // NewZooKeeper is a ZooKeeper in the given JVM. It syncs its log before each reply by default.
-func NewZooKeeper(java string) System {
+func NewZooKeeper(java, classPath string) System {
 	const main = "org.apache.zookeeper."
 	return System{Name: ZooKeeper, Program: java, ports: 3, peer: 1, election: 2, metrics: -1, probe: probeZooKeeper, configure: configureZooKeeper,
-		version: []string{"-cp", ZooKeeperJar, main + "version.VersionInfoMain"},
+		version: []string{"-cp", classPath, main + "version.VersionInfoMain"},
 		args: func(_ System, dir string, _ [][]string, _ int) []string {
-			return []string{"-Xmx1g", "-cp", ZooKeeperJar, main + "server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")}
+			return []string{"-Xmx1g", "-cp", classPath, main + "server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")}
 		}}
 }
 
@@ -47,20 +49,38 @@ func configureZooKeeper(s System, dir string, nodes [][]string, n int) error {
 
 // probeZooKeeper succeeds when the node is a leader or a follower.
 func probeZooKeeper(_ context.Context, addr string) error {
+	_, err := zooKeeperStatus(addr)
+	return err
+}
+
+// zooKeeperStatus returns the reply to srvr. It fails unless the node is a leader or a follower.
+func zooKeeperStatus(addr string) (string, error) {
 	conn, err := net.DialTimeout("tcp", addr, probeTimeout)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
-		return err
+		return "", err
 	}
 	if _, err := io.WriteString(conn, "srvr"); err != nil {
-		return err
+		return "", err
 	}
 	status, err := io.ReadAll(conn)
 	if !strings.Contains(string(status), "Mode: ") {
-		return fmt.Errorf("srvr returned %q, %v", status, err)
+		return "", fmt.Errorf("srvr returned %q, %v", status, err)
 	}
-	return nil
+	return string(status), nil
+}
+
+var lastZxid = regexp.MustCompile(`(?m)^Zxid: 0x([0-9a-f]+)$`)
+
+// parseTransactions returns the number of transactions in the current epoch, which is the lower half of the last zxid.
+func parseTransactions(status string) (n float64, ok bool) {
+	match := lastZxid.FindStringSubmatch(status)
+	if match == nil {
+		return 0, false
+	}
+	zxid, err := strconv.ParseUint(match[1], 16, 64)
+	return float64(uint32(zxid)), err == nil
 }

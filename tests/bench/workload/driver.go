@@ -85,18 +85,19 @@ func (d copies) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// Workers makes all workers of w; on an error those already made are closed.
-func Workers(ctx context.Context, d Driver, w Workload) ([]load.Worker, error) {
-	workers := make([]load.Worker, 0, w.Clients)
-	for n := range w.Clients {
-		one, err := d.Worker(ctx, w, n)
-		if err != nil {
-			for _, made := range workers {
-				_ = made.Close() // the first error is more useful
+// Workers makes all workers of the workloads; on an error those already made are closed.
+func Workers(ctx context.Context, d Driver, workloads ...Workload) (workers []load.Worker, err error) {
+	for _, w := range workloads {
+		for n := range w.Clients {
+			one, err := d.Worker(ctx, w, n)
+			if err != nil {
+				for _, made := range workers {
+					_ = made.Close() // the first error is more useful
+				}
+				return nil, fmt.Errorf("set up worker %d of %s: %w", n, w.ID, err)
 			}
-			return nil, fmt.Errorf("set up worker %d of %s: %w", n, w.ID, err)
+			workers = append(workers, one)
 		}
-		workers = append(workers, one)
 	}
 	return workers, nil
 }

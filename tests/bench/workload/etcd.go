@@ -84,7 +84,7 @@ func (d *etcdDriver) Close() error {
 // expiry without a lease.
 func (d *etcdDriver) Supports(w Workload) bool {
 	switch w.Kind {
-	case GetExpiring, Limiter, Queue, Stream, HotMulti, AssertedMulti, HotScript, Invoice, SortedSet, Pessimistic:
+	case GetExpiring, Limiter, Queue, Stream, HotMulti, AssertedMulti, HotScript, Invoice, SortedSet, Pessimistic, LeasedLock, FencedLock:
 		return false
 	}
 	return w.Pipeline == 1

@@ -94,7 +94,7 @@ func (f *fakeServer) do(c redcon.Conn, a []string) {
 		c.WriteBulkString(sha)
 	case "EVALSHA":
 		c.WriteInt64(f.eval(a))
-	case "INCR", "SEQNEXT":
+	case "INCR", "SEQNEXT", "KSET", "LEASE":
 		f.numbers[a[1]]++
 		c.WriteInt64(f.numbers[a[1]])
 	case "LOCK":

@@ -42,5 +42,9 @@ func (redisDialect) sequence(c *resp.Conn) load.Worker {
 
 // supports is false for ordered scans, sequences and interactive transactions.
 func (redisDialect) supports(k Kind) bool {
-	return k != Scan && k != Invoice && k != AssertedMulti && k != Pessimistic
+	switch k {
+	case Scan, Invoice, AssertedMulti, Pessimistic, LeasedLock, FencedLock:
+		return false
+	}
+	return true
 }

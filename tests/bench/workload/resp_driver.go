@@ -22,6 +22,7 @@ type respDriver struct {
 	dialect    dialect
 	keys       keySpace
 	valueBytes int
+	leases     map[int]string // by worker
 }
 
 // dialect makes the workers for what the two servers offer in different commands.
@@ -33,7 +34,7 @@ type dialect interface {
 
 // newRESPDriver returns a driver whose workers are spread over the nodes.
 func newRESPDriver(c Cluster, dialect dialect) *respDriver {
-	d := &respDriver{dialect: dialect, keys: dataKeys(c.Keys), valueBytes: c.valueBytes()}
+	d := &respDriver{dialect: dialect, keys: dataKeys(c.Keys), valueBytes: c.valueBytes(), leases: map[int]string{}}
 	d.addr = func(n int) string { return c.Addrs[n%len(c.Addrs)] }
 	return d
 }
@@ -115,6 +116,9 @@ func (d *respDriver) newWorker(c *resp.Conn, w Workload, n int) (load.Worker, er
 		return &getWorker{client: client{Conn: c}, rng: rng, keys: d.keys, valueBytes: d.valueBytes}, nil
 	case Lock:
 		return d.dialect.lock(c, n)
+	case LeasedLock, FencedLock:
+		steps, err := d.holdSteps(w.Kind, n)
+		return &stepWorker{client: client{Conn: c}, steps: steps}, err
 	case Sequence:
 		return d.dialect.sequence(c), nil
 	case TxnOneSlot, TxnTwoSlots:

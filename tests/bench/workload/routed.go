@@ -1,10 +1,12 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 
@@ -36,9 +38,9 @@ func newRoutedDriver(c Cluster) *routedDriver {
 	return d
 }
 
-// Supports is true for the workloads of single commands on one name.
+// Supports is true for the workloads of single commands that each write or read one name.
 func (d *routedDriver) Supports(w Workload) bool {
-	return w.Pipeline == 1 && (w.Kind == Set || w.Kind == Get || w.Kind == Lock)
+	return w.Pipeline == 1 && slices.Contains([]Kind{Set, Get, Lock, LeasedLock, FencedLock}, w.Kind)
 }
 
 func (d *routedDriver) Worker(_ context.Context, w Workload, n int) (load.Worker, error) {
@@ -50,10 +52,15 @@ func (d *routedDriver) Worker(_ context.Context, w Workload, n int) (load.Worker
 		}
 	}
 	rng := newRand(n)
-	return &routedWorker{
+	worker := &routedWorker{
 		router: d.routers[n%d.nodes*len(d.routers)/d.nodes], kind: w.Kind, rng: rng, keys: d.keys, value: newValue(rng, nil),
 		locks: keySpace{lockName(n) + ":", locksPerWorker}, owner: []byte(lockOwner(n)), isToken: increasing(),
-	}, nil
+	}
+	var err error
+	if w.Kind == LeasedLock || w.Kind == FencedLock {
+		worker.steps, err = d.holdSteps(w.Kind, n)
+	}
+	return worker, err
 }
 
 func (d *routedDriver) Close() error {
@@ -137,6 +144,7 @@ type routedWorker struct {
 	keys, locks       keySpace
 	key, value, owner []byte
 	isToken           replyCheck
+	steps             []step // of the kinds LeasedLock and FencedLock
 	reply             resp.Reply
 
 	mu     sync.Mutex // guards the fields below against Close
@@ -155,6 +163,8 @@ func (w *routedWorker) Do(t *load.Tally) error {
 	case Get:
 		w.key = w.keys.random(w.key, w.rng)
 		wrong, err = w.call(func(r *resp.Reply) bool { return r.Kind == resp.Bulk && rightValue(r.Bytes, w.key, ValueBytes) }, wordGet, w.key)
+	case LeasedLock, FencedLock:
+		wrong, err = w.callSteps()
 	default:
 		w.key = w.locks.random(w.key, w.rng)
 		wrong, err = w.call(w.isToken, wordLock, w.key, w.owner, wordTTL)
@@ -172,9 +182,21 @@ func (w *routedWorker) Do(t *load.Tally) error {
 	return err
 }
 
-// call sends a command for w.key to its leader, and follows redirections. wrong describes a reply that is not right.
+// callSteps continues after a wrong reply, so that the worker releases its lock. It describes the first such reply.
+func (w *routedWorker) callSteps() (firstWrong string, err error) {
+	for _, s := range w.steps {
+		wrong, err := w.call(s.right, s.command...)
+		if err != nil {
+			return "", err
+		}
+		firstWrong = cmp.Or(firstWrong, wrong)
+	}
+	return firstWrong, nil
+}
+
+// call sends a command to the leader of its first name, and follows redirections. wrong describes a reply that is not right.
 func (w *routedWorker) call(right replyCheck, args ...[]byte) (wrong string, err error) {
-	at := slot(string(w.key))
+	at := slot(string(args[1]))
 	for range redirectsMax {
 		c, addr, err := w.router.take(at)
 		if err != nil {

@@ -17,6 +17,8 @@ const (
 	Set           Kind = iota // write one of Keys keys
 	Get                       // linearizable read of one of Keys keys
 	Lock                      // acquire and release a lock of the worker
+	LeasedLock                // Lock on the lease of the worker
+	FencedLock                // Lock around a fenced write
 	Sequence                  // next number of one counter that all workers share
 	TxnOneSlot                // two keys of the worker with one hash tag
 	TxnTwoSlots               // two keys of the worker in far apart hash slots
@@ -63,6 +65,8 @@ const (
 	IDSetPiped     = "set-p16"
 	IDGet          = "get"
 	IDLock         = "lock"
+	IDLeasedLock   = "lock-leased"
+	IDFencedLock   = "lock-fenced"
 	IDSequence     = "seq"
 	IDTwoSlots     = "txn-2slots"
 	IDOneSlot      = "txn-1slot"
@@ -89,6 +93,8 @@ func All(clients int) []Workload {
 		{ID: IDGet, Kind: Get, Clients: clients, Pipeline: 1},
 		{ID: IDGetExpiring, Kind: GetExpiring, Clients: clients, Pipeline: 1},
 		{ID: IDLock, Kind: Lock, Clients: clients, Pipeline: 1},
+		{ID: IDLeasedLock, Kind: LeasedLock, Clients: clients, Pipeline: 1},
+		{ID: IDFencedLock, Kind: FencedLock, Clients: clients, Pipeline: 1},
 		{ID: IDSequence, Kind: Sequence, Clients: clients, Pipeline: 1},
 		{ID: IDOneSlot, Kind: TxnOneSlot, Clients: clients, Pipeline: 1},
 		{ID: IDTwoSlots, Kind: TxnTwoSlots, Clients: clients, Pipeline: 1},
@@ -115,6 +121,7 @@ func IDs() (ids []string) {
 
 var titles = map[Kind]string{
 	Set: "SET", Put: "write", Get: "GET", Lock: "LOCK+UNLOCK pair", Sequence: "next of a shared sequence",
+	LeasedLock: "LOCK+UNLOCK on a lease", FencedLock: "LOCK+KSET IFHELD+UNLOCK",
 	TxnOneSlot: "2 keys, one slot", TxnTwoSlots: "2 keys, two slots",
 	Scan: "scan of 100 keys", GetExpiring: "GET of an expiring key", Limiter: "limiter script",
 	Queue: "RPUSH+LPOP pair", Stream: "XADD+XREADGROUP+XACK", SortedSet: "ZADD",

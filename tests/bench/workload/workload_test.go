@@ -58,6 +58,7 @@ func TestErrorRepliesAreCounted(t *testing.T) {
 		{system.Redis, "lock", "EVALSHA"}, {system.Redis, "seq", "INCR"},
 		{system.Redis, "txn-1slot", "EXEC"}, {system.Kahuna, "txn-2slots", "MULTI"},
 		{system.Kahuna, "lock", "UNLOCK"}, {system.Kahuna, "lock", "LOCK"}, {system.Kahuna, "seq", "SEQNEXT"},
+		{system.Kahuna, "lock-leased", "UNLOCK"}, {system.Kahuna, "lock-fenced", "KSET"},
 		{system.Redis, "get-ex", "GET"}, {system.Redis, "limiter", "EVALSHA"}, {system.Redis, "queue", "LPOP"},
 		{system.Redis, "stream", "XREADGROUP"}, {system.Redis, "stream", "XACK"},
 		{system.Redis, "limiter-p16", "EVALSHA"}, {system.Redis, "hot-multi", "EXEC"}, {system.Redis, "hot-multi", "INCR"},
