@@ -137,6 +137,9 @@ func register[T any, P interface {
 // Info returns the properties of the kind.
 func (k Kind) Info() Info { return table[k] }
 
+// ReadOnly reports whether the operations of a registered kind change nothing.
+func (k Kind) ReadOnly() bool { return table[k].new().ReadOnly() }
+
 // Is reports whether o has any of the flags. A read of an old revision walks the key's history, so
 // it is Standalone and nothing else.
 func Is(o Op, flags Flags) bool {

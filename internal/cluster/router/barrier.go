@@ -49,8 +49,17 @@ func (r *Router) RefreshSince(ctx context.Context) {
 // noteBarriers raises Since past the barriers that a request has raised, so that they refuse no later command.
 func (q *request) noteBarriers() {
 	for i, o := range q.ops {
-		if o.Kind() == op.KindUnlock {
-			q.r.raiseSince(q.out[i].TS)
+		q.r.noteBarrier(o, &q.out[i].Result)
+	}
+}
+
+func (r *Router) noteBarrier(o op.Op, res *op.Result) {
+	switch o := o.(type) {
+	case *op.LockRelease:
+		r.raiseSince(res.TS)
+	case *op.Multi: // UNLOCK with HOLDER
+		for i := range min(len(o.Ops), len(res.Sub)) {
+			r.noteBarrier(o.Ops[i], &res.Sub[i])
 		}
 	}
 }
