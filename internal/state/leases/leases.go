@@ -8,7 +8,8 @@
 //
 // Invariants:
 //
-//  1. Every key or hold that has a lease's ID has an attachment. Both are written in one transaction.
+//  1. Every key or hold that has a lease's ID has an attachment. That is written in the same transaction,
+//     or before a write with a guard (package guard).
 //  2. A sealed lease is never renewed, and no name becomes attached to it.
 //  3. The transaction that deletes a lease's record also deletes its attachments and releases the
 //     names that have its ID.
