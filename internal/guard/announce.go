@@ -17,7 +17,8 @@ var rows = []struct {
 	kinds     []op.Kind
 }{
 	{announcer.hold, []op.Kind{op.KindLock, op.KindLockRenew, op.KindUnlock, op.KindLockExtend, op.KindLockExpire, op.KindLockBreak, op.KindLeaseRelease}},
-	{announcer.target, []op.Kind{op.KindLeaseGrant, op.KindLeaseSeal, op.KindLeaseDelete, op.KindLeaseDetach, op.KindImport, op.KindDeleteExpired}},
+	{announcer.target, []op.Kind{op.KindLeaseGrant, op.KindLeaseSeal, op.KindLeaseDelete, op.KindImport, op.KindDeleteExpired}},
+	{announcer.attachment, []op.Kind{op.KindLeaseDetach}},
 	{announcer.adoption, []op.Kind{op.KindLeaseRenew}},
 	{announcer.nested, []op.Kind{op.KindMulti, op.KindPrepare, op.KindCommitMulti}},
 	{announcer.writes, []op.Kind{op.KindPrewrite, op.KindPrewriteSince, op.KindEffects}},
@@ -105,7 +106,13 @@ func (a announcer) hold(o op.Op) {
 		a.target(o)
 		return
 	}
-	a.notice.announce(HoldCell(o.Target().Key, owner), a.offset)
+	a.notice.announce(SubCell(o.Target().Key, owner), a.offset)
+}
+
+// attachment announces only the attachment that is deleted, so that pruning refuses no guard for the lease's other names.
+func (a announcer) attachment(o op.Op) {
+	n := o.Target()
+	a.notice.announce(SubCell(n.Key, n.Sub), a.offset)
 }
 
 // target announces the whole lock or lease of an operation, if it has one.

@@ -13,7 +13,7 @@ var (
 	lease           = op.LeaseID(77)
 	key             = op.Key([]byte("key"))
 
-	lockCell, myCell, leaseCell = CellOf(lock), HoldCell(lock, me), CellOf(lease.Name().Key)
+	lockCell, myCell, leaseCell = CellOf(lock), SubCell(lock, me), CellOf(lease.Name().Key)
 )
 
 // withoutRow returns the kinds of writes that have no rule.
@@ -81,8 +81,9 @@ func TestAnnouncements(t *testing.T) {
 		},
 		leaseCell: {
 			&op.LeaseGrant{ID: lease}, &op.LeaseSeal{ID: lease}, &op.LeaseDelete{ID: lease}, &op.LeaseRenew{ID: lease, Rebind: true},
-			&op.LeaseDetach{Member: attached}, &op.Prewrite{Writes: []op.Write{{Name: attachment, Deleted: true}}}, pipelined(true),
+			&op.Prewrite{Writes: []op.Write{{Name: attachment, Deleted: true}}}, pipelined(true),
 		},
+		SubCell(attachment.Key, attachment.Sub): {&op.LeaseDetach{Member: attached}},
 		0: {
 			&op.Set{Key: lock}, &op.BeginFlush{}, &op.LeaseRenew{ID: lease}, &op.LeaseAttach{Member: hold}, &op.LeaseHeld{ID: lease},
 			&op.LockHeld{Name: lock}, &op.LockInfo{Name: lock}, &op.LeaseRelease{Member: attached}, &op.Resolve{Names: []op.Name{op.Lock(lock)}},
@@ -120,7 +121,7 @@ func TestNoticeOfALargeEntryIsBounded(t *testing.T) {
 
 // Nodes of different builds must agree on them.
 func TestCells(t *testing.T) {
-	if got := [...]op.Cell{CellOf([]byte("123456789")), HoldCell([]byte("12"), []byte("3"))}; got != [...]op.Cell{0xe3069283, CellOf([]byte("12\x003"))} {
+	if got := [...]op.Cell{CellOf([]byte("123456789")), SubCell([]byte("12"), []byte("3"))}; got != [...]op.Cell{0xe3069283, CellOf([]byte("12\x003"))} {
 		t.Errorf("got %x", got)
 	}
 }

@@ -82,7 +82,7 @@ func (f *Facts) Learn(o op.Op, res *op.Result) {
 // A hold whose time has run out fails its preconditions even before its expiry is announced. That time is measured by the
 // partition's lease clock. Cluster time may run at half its speed, so the fact lasts for half of the time.
 func (f *Facts) learnHold(lock, owner []byte, token, at op.Timestamp, ttlMilli int64) {
-	known := fact{since: at, hold: HoldCell(lock, owner)}
+	known := fact{since: at, hold: SubCell(lock, owner)}
 	if ttlMilli > 0 {
 		known.until = at.Add(ttlMilli / 2)
 	}
@@ -103,8 +103,12 @@ func (f *Facts) Substitute(ops []op.Op, at op.Name, foreign func(op.Name) bool) 
 			continue
 		}
 		g := &op.Guard{At: at.Key, Since: known.since, Until: known.until, Cells: []op.Cell{CellOf(o.Target().Key)}}
-		if o.Kind() == op.KindLockHeld {
+		switch o := o.(type) {
+		case *op.LockHeld:
 			g.Cells = append(g.Cells, known.hold)
+		case *op.LeaseAttach:
+			attachment := o.ID.Attachment(o.Name)
+			g.Cells = append(g.Cells, SubCell(attachment.Key, attachment.Sub))
 		}
 		guarded[i] = g
 	}

@@ -122,6 +122,11 @@ func TestFactProvesOnlyItsPrecondition(t *testing.T) {
 	} {
 		w.want(t, "another "+name, o, "unknown")
 	}
+	w.request(&op.LeaseDetach{Member: op.Member{ID: lease, Name: op.Key(other)}})
+	w.want(t, "after the pruning of another name", attach, "passes")
+	w.request(&op.LeaseDetach{Member: attach.Member})
+	w.want(t, "after the pruning of its name", attach, "refused")
+	w.run(attach, op.Result{})
 	w.request(&op.LeaseSeal{ID: lease})
 	w.want(t, "after the seal", attach, "refused")
 }

@@ -9,7 +9,7 @@ func init() {
 // GuardRefused is the status of a Multi with a Guard that the leader could not confirm. Nothing was changed.
 const GuardRefused Status = 54
 
-// Cell is the hash by which the oracle knows a lock, a lease, or one owner's hold on a lock.
+// Cell is the hash by which the oracle knows a lock, a lease, or one of their holds or attachments.
 type Cell uint32
 
 // Guard takes the place of a precondition of another partition in a Multi. Package guard has the protocol. The leader

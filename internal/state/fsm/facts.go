@@ -75,7 +75,7 @@ func assertCovers(notice *guard.Notice, cause op.Kind, rewrites []mvcc.Rewrite) 
 		case notice.Announces(guard.CellOf(r.Name.Key)):
 		case r.Name.Space == op.SpaceLock || r.Name.Space == op.SpaceHold:
 			byLock[string(r.Name.Key)] = append(byLock[string(r.Name.Key)], r)
-		case leases.Disturbs(&r):
+		case leases.Disturbs(&r) && !notice.Announces(guard.SubCell(r.Name.Key, r.Name.Sub)):
 			invariants.Failf("%s has changed lease %s without announcing it", cause.Info().Name, r.Name.Key)
 		}
 	}
@@ -85,7 +85,7 @@ func assertCovers(notice *guard.Notice, cause op.Kind, rewrites []mvcc.Rewrite) 
 			invariants.Failf("%s has dropped the holder list of lock %q without announcing it", cause.Info().Name, lock)
 		}
 		for _, owner := range owners {
-			if !notice.Announces(guard.HoldCell([]byte(lock), []byte(owner))) {
+			if !notice.Announces(guard.SubCell([]byte(lock), []byte(owner))) {
 				invariants.Failf("%s has changed the hold of %q on lock %q without announcing it", cause.Info().Name, owner, lock)
 			}
 		}
