@@ -4,9 +4,9 @@
 //
 // A Workload runs the clients and holds the mixed workload: registers, counters, locks, sequences,
 // timestamps and transfers. Appends, Bank, Queue, Journal, Stream, Historical, ReplicaReads, Cache,
-// Feed, Expiry, TTLLocks, Leases, ReusedOwners, LockChanges and Archive add further steps and checks.
-// Their Finish methods run after the clients have stopped, and the caller retries them until they
-// return nil.
+// Feed, Expiry, TTLLocks, Leases, Guards, ReusedOwners, LockChanges and Archive add further steps and
+// checks. Their Finish methods run after the clients have stopped, and the caller retries them
+// until they return nil.
 //
 // Package durability holds the workload for a single server that is killed repeatedly.
 package workload

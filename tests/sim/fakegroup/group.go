@@ -144,7 +144,7 @@ func (r *replica) Status() raftgroup.Status {
 	switch {
 	case r.believes != 0:
 		s.LeaderID, s.Term = r.node, r.believes
-	case l.leader != nil && !r.f.cut[r.node]:
+	case l.leader != nil && !r.l.isCut(r.node):
 		s.LeaderID = l.leader.node
 	}
 	if p := l.member(s.LeaderID); p != nil {

@@ -18,6 +18,7 @@ type log struct {
 	began    uint64   // index of the first entry of the current term
 	members  []raftgroup.Peer
 	replicas map[string]*replica // running replicas, by node
+	cut      string              // the node whose replica alone is isolated, or ""
 	changed  chan struct{}       // closed and replaced on every change
 }
 
@@ -49,9 +50,11 @@ func (l *log) member(node string) *raftgroup.Peer {
 	return nil
 }
 
+func (l *log) isCut(node string) bool { return l.f.cut[node] || l.cut != "" && l.cut == node }
+
 // up returns a member's replica if it is running and reachable, or nil.
 func (l *log) up(node string) *replica {
-	if l.f.cut[node] {
+	if l.isCut(node) {
 		return nil
 	}
 	return l.replicas[node]

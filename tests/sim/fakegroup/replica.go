@@ -138,7 +138,7 @@ func (r *replica) follow() {
 
 // behind reports whether the replica has entries to apply and can receive them.
 func (r *replica) behind() bool {
-	return !r.gone && !r.f.cut[r.node] && r.l.member(r.node) != nil && (r.next <= r.l.last() || !r.filled())
+	return !r.gone && !r.l.isCut(r.node) && r.l.member(r.node) != nil && (r.next <= r.l.last() || !r.filled())
 }
 
 const atOnce = 16

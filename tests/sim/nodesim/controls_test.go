@@ -1,12 +1,14 @@
 package nodesim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -119,7 +121,7 @@ func TestBugsAreCaught(t *testing.T) {
 	}
 }
 
-var removeFixes = flag.Bool("remove-fixes", false, "run TestRemovedFixesAreCaught, which compiles the program once for each fix")
+var removeFixes = flag.Bool("remove-fixes", false, "run the tests TestRemovedFixes..., which compile the simulator without its fixes")
 
 // The default runs find the bugs that a target cannot plant, because they lie inside a node. Each is
 // planted by compiling the simulator with other code in place of its fix.
@@ -147,7 +149,7 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 			"the cluster has not served"},
 	} {
 		t.Run(bug, func(t *testing.T) {
-			overlay := overlayReplacing(t, filepath.Join("../../..", fix.file), fix.code, fix.instead)
+			overlay := overlayReplacing(t, replacement{fix.file, fix.code, fix.instead})
 			out, err := exec.Command("go", "test", "-overlay", overlay, "-count", "1", "-run", fix.test, ".").CombinedOutput()
 			if err == nil || !strings.Contains(string(out), fix.sign) {
 				t.Errorf("not caught: %v\n%.2000s", err, out)
@@ -157,23 +159,101 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 	}
 }
 
-// overlayReplacing returns the argument of go test -overlay that replaces code in a file.
-func overlayReplacing(t *testing.T, file, code, instead string) string {
-	source, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
+// removedVariable lists what a simulator that was built with announcementSwitches does not announce.
+const removedVariable = "REMOVED_ANNOUNCEMENTS"
+
+// announcementSwitches make the announcement of each kind of operation, and each floor, depend on removedVariable. They
+// also remove the state machine's assertion, which would fail before a client gets a wrong answer.
+var announcementSwitches = []replacement{
+	{"internal/guard/announce.go", `"slices"`, `"fmt"; "os"; "slices"; "strings"`},
+	{"internal/guard/announce.go", "func (a announcer) add(o op.Op) {\n", `
+		var removed = strings.Fields(os.Getenv("` + removedVariable + `"))
+		func Removed(name string) bool { return slices.Contains(removed, name) }
+		func (a announcer) add(o op.Op) {
+			if Removed(strings.TrimPrefix(fmt.Sprintf("%T", o), "*op.")) { return }
+		`},
+	{"internal/cluster/tso/oracle.go", "o.announced.RaiseFloor(l.highWater)", `if !guard.Removed("NewOracle") { o.announced.RaiseFloor(l.highWater) }`},
+	{"internal/cluster/tso/oracle.go", "Everything: true", `Everything: !guard.Removed("FastPath")`},
+	{"internal/cluster/tso/v8.go", "Everything: true", `Everything: !guard.Removed("V8")`},
+	{"internal/state/fsm/applier.go", "a.assertAnnounced(o)", "a.rewrites = nil"},
+}
+
+// The checker of the workload Guards finds a wrong answer if an announcement or a floor is missing. All rows share one build.
+//
+// LockExtend and LockExpire are removed together. Without LockExpire, a fact still ends at half of its hold's time, or with
+// the LockExtend that has shortened it. Without LockExtend, a write can pass only between the end of the shortened time and
+// the LockExpire, and no version shows when that time has ended. Effects has no row, because a transaction at the leader
+// changes no lock or lease.
+func TestRemovedFixesOfGuardsAreCaught(t *testing.T) {
+	if !*removeFixes {
+		t.Skip("skipped without -remove-fixes")
 	}
-	before, after, found := strings.Cut(string(source), code)
-	if !found {
-		t.Fatalf("%s no longer contains %q; name the code that now holds the fix", file, code)
+	simulator := filepath.Join(t.TempDir(), "nodesim.test")
+	build := exec.Command("go", "test", "-overlay", overlayReplacing(t, announcementSwitches...), "-c", "-o", simulator, ".")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
-	dir := t.TempDir()
-	changed, overlay := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json")
-	replacements, _ := json.Marshal(map[string]any{"Replace": map[string]string{file: changed}}) // Maps of strings always encode.
-	for path, content := range map[string][]byte{changed: []byte(before + instead + after), overlay: replacements} {
+	for _, row := range []struct{ removed, test, sign string }{
+		{"LockAcquire", "TestGuards", "outside its hold"},
+		{"LockRenew", "TestGuards", "outside its hold"},
+		{"LockRelease", "TestGuards", "outside its hold"},
+		{"LockExtend LockExpire", "TestGuards", "outside its hold"},
+		{"LockBreak", "TestGuards", "outside its hold"},
+		{"LeaseRelease", "TestGuards", "outside its hold"},
+		{"LeaseSeal", "TestGuards", "outlives lease"},
+		{"LeaseDelete", "TestGuards", "follows the end of its lease"},
+		{"LeaseDetach", "TestGuards", "outlives lease"},
+		{"LeaseRenew", "TestGuards", "follows an adoption"},
+		{"Multi", "TestGuards", "guards: "},
+		{"Prepare", "TestGuards", "guards: "},
+		{"CommitMulti", "TestGuards", "guards: "},
+		{"Prewrite", "TestGuards", "guards: "},
+		{"PrewriteSince", "TestGuards", "guards: "},
+		{"NewOracle", "TestGuards", "guards: "},
+		{"FastPath", "TestGuards", "guards: "},
+		{"V8", "TestGuardsAcrossFinalize", "guards: "},
+	} {
+		t.Run(row.removed, func(t *testing.T) {
+			var out []byte
+			for seed := 1; seed <= 20; seed++ { // A bug need not show in every run.
+				run := exec.Command(simulator, "-test.run", row.test+"$", "-seed", strconv.Itoa(seed))
+				run.Env = append(os.Environ(), removedVariable+"="+row.removed)
+				out, _ = run.CombinedOutput() // The output shows why it has failed.
+				if strings.Contains(string(out), row.sign) {
+					t.Logf("caught with seed %d", seed)
+					return
+				}
+			}
+			t.Errorf("not caught:\n%.2000s", out)
+		})
+	}
+}
+
+// replacement replaces the first occurrence of code in a file of the repository.
+type replacement struct{ file, code, instead string }
+
+// overlayReplacing returns the argument of go test -overlay that makes the replacements, in their order.
+func overlayReplacing(t *testing.T, replacements ...replacement) string {
+	dir, copies := t.TempDir(), map[string]string{}
+	write := func(name string, content []byte) string {
+		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
+		return path
 	}
-	return overlay
+	for i, r := range replacements {
+		file := filepath.Join("../../..", r.file)
+		source, err := os.ReadFile(cmp.Or(copies[file], file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		before, after, found := strings.Cut(string(source), r.code)
+		if !found {
+			t.Fatalf("%s no longer contains %q; name the code that now holds the fix", r.file, r.code)
+		}
+		copies[file] = write(strconv.Itoa(i)+".go", []byte(before+r.instead+after))
+	}
+	overlay, _ := json.Marshal(map[string]any{"Replace": copies}) // Maps of strings always encode.
+	return write("overlay.json", overlay)
 }

@@ -16,6 +16,7 @@
 //	go test ./tests/sim/nodesim -run TestNodesOverFakeGroups -fake-seeds 3000
 //	go test ./tests/sim/nodesim -run TestContention -contention-seeds 300
 //	go test ./tests/sim/nodesim -run TestLockChanges -lock-seeds 300
+//	go test ./tests/sim/nodesim -run TestGuards -guard-seeds 200 -timeout 1h
 //	go test ./tests/sim/nodesim -run 'TestOperator$' -operator-seeds 200 -timeout 2h
 //
 // The seed determines the faults and the choices of the clients and the network, but not goroutine

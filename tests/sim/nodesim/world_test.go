@@ -104,6 +104,7 @@ type worldOptions struct {
 	invertHint func() bool
 	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
 	sessions bool
+	version  op.ClusterVersion             // until world.Finalize; 0 for the newest
 	tune     func(i int, cfg *node.Config) // may be nil
 }
 
@@ -131,6 +132,7 @@ func newWorld(t *testing.T, dir string, seed uint64, o worldOptions) *world {
 		w.clocks = append(w.clocks, clustertest.Clock())
 		w.dirs = append(w.dirs, filepath.Join(dir, fmt.Sprint(i)))
 	}
+	w.Version = cmp.Or(o.version, w.Version)
 	w.Tune = func(i int, cfg *node.Config) { w.configure(i, cfg, o) }
 	w.OpenAll()
 	w.load.Count("installs", -w.load.Seen("installs")) // Those of new replicas do not count.
