@@ -58,6 +58,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 	if err := r.compareReplicas(); err != nil {
 		return err
 	}
+	r.countGuards()
 	w := rd.Load
 	r.counts.Add(w.Counts())
 	checked := w.Checked()
@@ -98,6 +99,7 @@ func (r *runner) injectEach(k int) error {
 func (r *runner) inject(k int, batch ...nemesis.Fault) error {
 	w := r.round.Load
 	began, changes, failed := time.Now(), r.cluster.LeaderChanges, w.Failed()
+	r.countGuards()
 	err := r.round.Inject(batch...)
 	changes, failed = r.cluster.LeaderChanges-changes, w.Failed()-failed
 	var names []string

@@ -42,7 +42,8 @@ type runner struct {
 
 	round   *round.Round // current or last round
 	counts  workload.Counts
-	effects map[string]effect // by fault name
+	effects map[string]effect   // by fault name
+	guards  map[guardSeries]int // the last readings of countGuards
 	checked int
 	audits  []string
 	archive workload.Archive
@@ -63,6 +64,7 @@ func newRunner(ctx context.Context, o options) (r *runner, err error) {
 		archive: workload.Archive{Retention: retention},
 		counts:  workload.Counts{},
 		effects: map[string]effect{},
+		guards:  map[guardSeries]int{},
 		skipped: map[string]string{},
 	}
 	if r.builds, err = os.MkdirTemp("", "kahuna-chaos-build-"); err != nil {
