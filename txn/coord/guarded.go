@@ -80,20 +80,29 @@ func (x *execution) probe(ctx context.Context, unknown []int) (failed bool, err 
 			return false, out[i].Err
 		}
 	}
-	// An earlier watch or precondition could be false as well, and would then determine the reply.
-	first := groups[0]
-	beginsJob := len(x.job.Watches) == 0 && first[len(first)-1] == len(first)-1
-	if !beginsJob || out[0].Status != op.OK || out[0].Done {
+	// A watch or another precondition could be false as well, and the next path decides which of them is reported.
+	probed := groups[0]
+	others := len(x.job.Watches) + countPreconditions(x.job.Ops) - len(probed)
+	if others > 0 || out[0].Status != op.OK || out[0].Done {
 		return false, nil
 	}
 	results := make([]op.Result, len(x.job.Ops))
 	for i, res := range out[0].Sub {
-		if res.Status != op.NotHeld || op.IsAssertion(x.job.Ops[i]) { // The probe of IFHELD is an assertion.
-			results[i] = res
+		if at := probed[i]; res.Status != op.NotHeld || op.IsAssertion(x.job.Ops[at]) { // The probe of IFHELD is an assertion.
+			results[at] = res
 		}
 	}
 	x.out = Outcome{Results: results}
 	return true, nil
+}
+
+func countPreconditions(ops []op.Op) (n int) {
+	for _, o := range ops {
+		if op.Is(o, op.Precondition) {
+			n++
+		}
+	}
+	return n
 }
 
 // preconditionGroups returns, for each lock or lease of the preconditions at some indexes, the indexes of all

@@ -104,13 +104,21 @@ func TestFailedProbeEndsTheJob(t *testing.T) {
 	})
 }
 
-// The reply to a changed watch must not become that to a false assertion.
-func TestFalseProbeBehindAWatchDecidesNothing(t *testing.T) {
+// The replies to a changed watch and to an ended lease must not become that to a lost lock.
+func TestFalseProbeBesideOtherConditionsDecidesNothing(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
 		ops := []op.Op{&op.LockHeld{Name: []byte(w.keys[1]), Token: 1, Asserted: true}, set(w.keys[0], "v")}
 		results, done, err := w.c.Atomic(w.t.Context(), ops, []op.ReadVersion{{Name: op.Key([]byte(w.keys[0])), TS: 1}})
 		if done || err != nil || results[0].Status == op.NotHeld {
-			w.t.Errorf("%+v, %t, %v", results, done, err)
+			w.t.Errorf("with a watch: %+v, %t, %v", results, done, err)
+		}
+		attach := &op.LeaseAttach{Member: op.Member{ID: 1, Name: ops[1].Target()}}
+		for w.n.Router().Partition(attach.Target()) == w.n.Router().Partition(ops[0].Target()) {
+			attach.ID++
+		}
+		results, done, err = w.c.Atomic(w.t.Context(), []op.Op{ops[0], attach, ops[1]}, nil)
+		if done || err != nil || results[1].Status != op.LeaseEnded {
+			w.t.Errorf("with a lease: %+v, %t, %v", results, done, err)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
 	"kahuna/txn/contention"
@@ -50,9 +51,10 @@ func TestChoiceOfPath(t *testing.T) {
 		{"a precondition that holds", with(twoPhases, func(s *scriptedRouter) error {
 			return s.runJob(&Job{Ops: []op.Op{&op.Absent{Key: []byte("a")}}})
 		}), nil, nil, "..."},
-		{"a failed precondition without a fact", with(twoPhases, func(s *scriptedRouter) error {
+		{"a failed precondition", with(twoPhases, func(s *scriptedRouter) error {
+			s.version = clusterversion.New(op.V8) // It has no guards.
 			return s.runJob(&Job{Ops: append(opsOf("a"), &op.LockHeld{Name: []byte("b")})})
-		}), nil, errNotDone, "multi(b); read(a) read(b); reply"},
+		}), nil, errNotDone, "read(a) read(b); reply"},
 		{"known operations wait for latches after a conflict", with(retrying, exec("a b")), outcomes{"part(a)": twice, "part(b)": twice}, nil,
 			"part(a) part(b); keylatch(b); keylatch(a); waiting part(a) part(b); " + appliedAB},
 		{"so does a function", with(retrying, script("", "a")), outcomes{"part(a)": twice}, nil, "read(a); part(a); keylatch(a); read(a); part(a); " + appliedA},
