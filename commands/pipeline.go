@@ -3,11 +3,13 @@ package commands
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/stats"
 	"kahuna/txn/coord"
@@ -195,6 +197,12 @@ func (s *Session) runNext(x *execution) {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
 	out, asSteps := s.runFirst(s.Memory.Context(x.ctx, stopBytes), b.ops[b.ran:])
+	if last := len(out) - 1; last >= 0 && !asSteps && errors.Is(out[last].Err, router.ErrParted) && b.replaceParted(b.ran+last) {
+		out = out[:last]
+		if last == 0 {
+			return // The next call runs the transaction.
+		}
+	}
 	switch {
 	case len(out) == 0 && s.Dismissed():
 		return
@@ -215,6 +223,18 @@ func (s *Session) runNext(x *execution) {
 	if b.ran < len(b.ops) && stopBytes > 0 {
 		s.sendIfDue(x)
 	}
+}
+
+// replaceParted turns the element of ops at an index into a transaction if its request allows that, and reports whether it did.
+func (b *batch) replaceParted(i int) bool {
+	r := &b.requests[b.at[i]]
+	if r.Lease == nil || r.Lease.IfParted == nil {
+		return false
+	}
+	row := r.Row
+	*r = *r.Lease.IfParted
+	r.Row, b.ops[i], b.compound = row, nil, true
+	return true
 }
 
 // runTransaction executes the request at an index of the batch by itself.

@@ -126,6 +126,8 @@ type LeaseHooks struct {
 	RefusedInTxn string
 	// OutsideTxn, if set, replaces the request unless that is part of a transaction.
 	OutsideTxn *Request
+	// IfParted, if set, replaces the request if a split has separated the names of its operation.
+	IfParted *Request
 }
 
 // AwaitLeaseEnd waits until the names of a lease are released if res shows that it is sealed. A

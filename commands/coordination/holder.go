@@ -36,6 +36,7 @@ func releaseAsHolder(p *command.Parser, held *op.LeaseHeld, release *op.LockRele
 		return c.Limits.FirstError([]op.Op{held}, command.Outcomes(res.Sub[:1]))
 	}}
 	r.Lease = &command.LeaseHooks{OutsideTxn: &plain}
+	plain.Lease.IfParted = new(r)
 	return r
 }
 

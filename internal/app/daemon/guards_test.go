@@ -1,9 +1,15 @@
 package daemon
 
 import (
+	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"kahuna/internal/op"
+	"kahuna/raftgroup/simnet"
 )
 
 // writtenOps returns how many operations all leaders have proposed in the partitions' logs.
@@ -65,5 +71,32 @@ func TestPreconditionsOfAnotherPartitionCostNoOperation(t *testing.T) {
 			wantError(s, c, "has ended", "KSET {a}k late"+lease)
 			c.want("v nil", "MGET {b}k {a}k")
 		}
+	})
+}
+
+// A release as holder is one operation while its lock and its lease share a partition.
+func TestSplitFailsNoWriteOnALease(t *testing.T) {
+	simulate(t, configWith(t, "partitions", "1"), 3, func(s *simulated) {
+		var clients sync.WaitGroup
+		var stop atomic.Bool
+		s.Net.SetFaults(simnet.Faults{DelayMax: time.Millisecond})
+		for i := range 24 {
+			c, lock := s.dial(i%3), fmt.Sprint("lock", i)
+			holder := " LEASE " + plain(c.do("LEASE GRANT 600000")) + " HOLDER 0"
+			clients.Go(func() {
+				for !stop.Load() {
+					replies := c.try("LOCK "+lock+" me 0"+holder, "UNLOCK "+lock+" me"+holder, "UNLOCK "+lock+" me"+holder, "LOCKINFO "+lock)
+					if got := plain(replies[1]) + " " + plain(replies[2]) + " " + plain(replies[3]); replies[0].Err() != "" || got != "1 0 nil" {
+						t.Errorf("%s: the replies are %s %s", lock, plain(replies[0]), got)
+						return
+					}
+				}
+			})
+		}
+		for id, slot := uint32(1), uint16(op.Slots/4); slot < op.Slots; slot += op.Slots / 4 {
+			id = s.Split(0, id, &op.Position{Slot: slot})
+		}
+		stop.Store(true)
+		clients.Wait()
 	})
 }

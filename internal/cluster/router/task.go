@@ -254,7 +254,14 @@ func (t *task) buildBatches() (batches []*batch, rest []int) {
 	}
 	for _, i := range t.remaining {
 		o := t.ops[i]
-		if t.moved && routes.spans(o) {
+		parted := t.moved && routes.spans(o)
+		if parted && t.how == inOrder { // The caller may run it in another way, so it ends the run.
+			if len(batches) == 0 {
+				t.out[i].Err = ErrParted
+			}
+			break
+		}
+		if parted {
 			t.out[i].Err = ErrParted
 			continue
 		}
