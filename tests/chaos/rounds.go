@@ -42,7 +42,7 @@ func (r *runner) runRound(k int, end time.Time) error {
 		rd.StartBasic()
 	} else {
 		rd.LockWait = 300 * time.Millisecond
-		if err := rd.StartAll(r.o.partitions); err != nil {
+		if err := rd.StartAll(r.o.partitions, len(r.stages) > 0); err != nil {
 			return err
 		}
 	}

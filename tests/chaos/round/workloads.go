@@ -52,8 +52,8 @@ func (r *Round) startBasic(extra int) {
 }
 
 // StartAll starts every workload but the hot lock. The cluster must have traps and the given number of partitions,
-// and a snapshot hold must protect the round's history.
-func (r *Round) StartAll(partitions int) error {
+// and a snapshot hold must protect the round's history. upgrading is set if a node may run a build without traps.
+func (r *Round) StartAll(partitions int, upgrading bool) error {
 	var from op.Timestamp
 	if err := r.Retry(func(c *workload.Client) (err error) { from, err = c.Timestamp(); return err }); err != nil {
 		return err
@@ -102,6 +102,9 @@ func (r *Round) StartAll(partitions int) error {
 	}
 	maps.Copy(r.minimums, owners.Minimums())
 	maps.Copy(r.minimums, journal.Minimums(partitions))
+	if upgrading { // The meta leader runs the shared commits, and only traps count them.
+		delete(r.minimums, workload.SharedCommits)
+	}
 	r.records = func(dir string) error {
 		err := errors.Join(save(dir, "appends.txt", appends.Txns()), save(dir, "bank.txt", bank.Reads()))
 		for i, f := range feeds {
