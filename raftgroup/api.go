@@ -123,8 +123,9 @@ type Status struct {
 	CatchingUp bool
 	// SendingSnapshot is set while a leader sends a snapshot.
 	SendingSnapshot bool
-	// ReceivingSnapshot has the IDs of the members to which a leader is sending one.
-	ReceivingSnapshot []string
+	// Stored has, by ID, the index up to which each other member has stored a leader's log. It omits a member that needs
+	// a snapshot, or has acknowledged nothing in this term.
+	Stored map[string]uint64
 	// SendingBytes is the largest size of the requests in flight from a leader's node to one member, in all groups.
 	SendingBytes int
 	// SnapshotIndex is the index of the last snapshot, or 0 if there is none.

@@ -31,8 +31,6 @@ type followerLog struct {
 	// stored is like term and match, but a failed request does not reset it.
 	stored storedIndex
 	pace   appendPace
-	// snapshots counts the snapshots that are being sent to the follower.
-	snapshots int
 	// acknowledged reveals lost entries; see lost_entries.go.
 	acknowledged acknowledgement
 	// heartbeat is the latest heartbeat response, and at is its arrival time.
@@ -57,8 +55,10 @@ type storedIndex struct {
 	advanced time.Time
 }
 
+func (s *storedIndex) assumed() bool { return s.advanced.IsZero() }
+
 func (s *storedIndex) record(term, index uint64) {
-	if term != s.term || index > s.index || s.advanced.IsZero() {
+	if term != s.term || index > s.index || s.assumed() {
 		*s = storedIndex{term: term, index: index, advanced: time.Now()}
 	}
 }
@@ -142,13 +142,11 @@ func (p *followerTracker) storeTime(addr raft.ServerAddress, term uint64) time.D
 	return 0
 }
 
-// addSnapshots changes the number of snapshots that are being sent to a follower, and returns the new one.
-func (p *followerTracker) addSnapshots(addr raft.ServerAddress, delta int) int {
+// beginSnapshot records that a follower needs a snapshot, so it may no longer have what it has acknowledged.
+func (p *followerTracker) beginSnapshot(addr raft.ServerAddress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.of(addr)
-	l.snapshots += delta
-	return l.snapshots
+	p.of(addr).stored.advanced = time.Time{}
 }
 
 // recordSnapshot records that a follower has installed a snapshot.

@@ -174,18 +174,20 @@ const catchUpPause = 10 * time.Second
 func (g *Group) addFollowers(s *Status, t *groupTransport) {
 	s.Replicated = s.Last
 	s.SendingSnapshot = t.snapshots.Load() > 0
+	s.Stored = make(map[string]uint64, len(s.Peers))
 	for _, p := range s.Peers {
 		if p.ID == g.host.cfg.NodeID {
 			continue
 		}
-		if t.followers.addSnapshots(raft.ServerAddress(p.Addr), 0) > 0 {
-			s.ReceivingSnapshot = append(s.ReceivingSnapshot, p.ID)
-		}
 		s.Replicated = min(s.Replicated, t.followers.matched(raft.ServerAddress(p.Addr), s.Term))
 		s.SendingBytes = max(s.SendingBytes, g.host.mux.addSending(raft.ServerAddress(p.Addr), 0))
 		stored := t.followers.storedBy(raft.ServerAddress(p.Addr), s.Term, s.First)
+		logContinues := stored.index+1 >= s.First
+		if logContinues && !stored.assumed() {
+			s.Stored[p.ID] = stored.index
+		}
 		behind := stored.index < s.SnapshotIndex || stored.index+g.host.cfg.Timing.TrailingLogs < s.Applied
-		if behind && stored.index+1 >= s.First {
+		if behind && logContinues {
 			s.Lagging = true
 			s.CatchingUp = s.CatchingUp || time.Since(stored.advanced) < catchUpPause
 		}

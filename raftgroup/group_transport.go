@@ -77,8 +77,7 @@ func (t *groupTransport) sendSnapshot(
 	t.speeds.markLagging(string(to))
 	t.snapshots.Add(1)
 	defer t.snapshots.Add(-1)
-	t.followers.addSnapshots(to, 1)
-	defer t.followers.addSnapshots(to, -1)
+	t.followers.beginSnapshot(to)
 	err := t.transport.InstallSnapshot(id, to, req, resp, data)
 	if err != nil || !resp.Success {
 		return err

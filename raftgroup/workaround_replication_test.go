@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -207,20 +207,62 @@ func TestNoSnapshotIsBeingSentToAStoppedFollower(t *testing.T) {
 	})
 }
 
-func TestStatusNamesTheReceiverOfASnapshot(t *testing.T) {
-	inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
-		leader, stale := behind(c)
-		var during []string
-		stale.tune = func(cfg *GroupConfig) {
-			cfg.Admit = func(io.Reader) error {
-				during = leader.group.Status().ReceivingSnapshot
-				return nil
-			}
+// Between two attempts to send a snapshot, none is in flight, but the member still cannot store an entry.
+func TestStatusOmitsTheLogOfAMemberThatNeedsASnapshot(t *testing.T) {
+	for name, lostByMember := range map[string]bool{"truncated by the leader": false, "lost by the member": true} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 3, 0, Timing{TrailingLogs: 1}, func(t *testing.T, c *cluster) {
+				leader, stale := behind(c)
+				restart := stale.start
+				if lostByMember {
+					stale.start()
+					c.caughtUp(leader, stale)
+					restart = stale.recreate
+				}
+				var attempts atomic.Int64
+				stale.tune = func(cfg *GroupConfig) {
+					cfg.Admit = func(io.Reader) error {
+						if attempts.Add(1) <= 3 {
+							return errors.New("another snapshot is being installed")
+						}
+						return nil
+					}
+				}
+				restart()
+				leader.propose("entry")
+				c.until("the first attempt", func() bool { return attempts.Load() > 0 })
+				c.until("the last attempt", func() bool {
+					stored, known := leader.group.Status().Stored[stale.id]
+					refused := attempts.Load() <= 3
+					if known && refused {
+						t.Fatalf("the leader reports a log up to %d before the snapshot", stored)
+					}
+					return !refused
+				})
+				c.until("the log is reported", func() bool {
+					s := leader.group.Status()
+					return s.Stored[stale.id] == s.Last
+				})
+			})
+		})
+	}
+}
+
+// A new leader does not know whether it has the entries that follow a snapshot from its predecessor.
+func TestNewLeaderOmitsALogThatItHasNotSeen(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		first := c.leader()
+		first.propose("entry")
+		c.caughtUp(first, c.nodes...)
+		next, silent := c.others(first)[0], c.others(first)[1]
+		silent.stop()
+		if err := first.group.TransferLeadership(t.Context(), next.id); err != nil {
+			t.Fatal(err)
 		}
-		stale.start()
-		c.caughtUp(leader, stale)
-		if after := leader.group.Status().ReceivingSnapshot; !slices.Equal(during, []string{stale.id}) || len(after) > 0 {
-			t.Errorf("the receivers were %q during the snapshot, and are %q", during, after)
+		c.leader(next).propose("entry")
+		s := next.group.Status()
+		if _, known := s.Stored[silent.id]; known || s.Stored[first.id] != s.Last {
+			t.Errorf("the logs are %v, want only %s at %d", s.Stored, first.id, s.Last)
 		}
 	})
 }

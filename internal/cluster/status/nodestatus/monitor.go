@@ -316,9 +316,7 @@ func (m *Monitor) membersOf(id uint32, applied uint64, status *raftgroup.Status)
 		} else if seen, ok := m.cache.get(p.ID); ok && now-seen.at < liveFor {
 			s := seen.status.replica(id)
 			member.Live, member.Empty = true, s == nil || s.Empty
-			// The state of an earlier snapshot can be current while the log is not. Such a member can store no entry.
-			needsSnapshot := slices.Contains(status.ReceivingSnapshot, p.ID)
-			member.CaughtUp = s != nil && !needsSnapshot && progress.caughtUp(s, seen.at, status.Commit)
+			member.CaughtUp = !member.Empty && progress.caughtUp(reachedIndex(s, status, p.ID), seen.at, status.Commit)
 		}
 		members = append(members, member)
 	}

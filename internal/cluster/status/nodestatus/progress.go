@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/placement"
+	"kahuna/raftgroup"
 )
 
 // A member is caught up if it meets two conditions when it is polled:
@@ -43,15 +44,25 @@ func (ss samples) before(at time.Duration) (index uint64, ok bool) {
 	return 0, false
 }
 
-// caughtUp reports whether a member, polled at the given time, has caught up with the local leader.
-func (ss samples) caughtUp(member *placement.ReplicaReport, polled time.Duration, commit uint64) bool {
-	if member.Empty || member.Applied == 0 {
-		return false // A replica without state cannot vote.
+// reachedIndex returns the index up to which a member has both the state and the log. The state in a snapshot is newer
+// than the snapshot's index, so the state alone can be current while the member cannot store the next entry.
+// Only a leader knows the logs of the members.
+func reachedIndex(member *placement.ReplicaReport, local *raftgroup.Status, id string) uint64 {
+	if !local.Leader {
+		return member.Applied
+	}
+	return min(member.Applied, local.Stored[id])
+}
+
+// caughtUp reports whether a member that had reached an index when it was polled has caught up with the local leader.
+func (ss samples) caughtUp(reached uint64, polled time.Duration, commit uint64) bool {
+	if reached == 0 {
+		return false
 	}
 	recent, known := ss.before(polled - caughtUpLag)
-	near := member.Applied+caughtUpEntries >= commit || known && member.Applied >= recent
+	near := reached+caughtUpEntries >= commit || known && reached >= recent
 	overdue, _ := ss.before(polled - stalledAfter)
-	return near && member.Applied >= overdue
+	return near && reached >= overdue
 }
 
 // history holds the samples of the local replicas.

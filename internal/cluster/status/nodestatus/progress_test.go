@@ -27,19 +27,21 @@ func TestCaughtUpRequiresProgress(t *testing.T) {
 		{"falls behind a busy leader", busy, 8500, 10900, 10 * s, false},
 		{"far behind a leader without history", nil, 5, 10900, 10 * s, false},
 	} {
-		if got := tt.leader.caughtUp(&placement.ReplicaReport{Applied: tt.applied}, tt.polled, tt.commit); got != tt.want {
+		if got := tt.leader.caughtUp(tt.applied, tt.polled, tt.commit); got != tt.want {
 			t.Errorf("%s: caught up is %v", tt.name, got)
 		}
 	}
 }
 
-func TestMemberThatReceivesASnapshotIsNotCaughtUp(t *testing.T) {
+func TestMemberWithoutTheLogIsNotCaughtUp(t *testing.T) {
+	const commit = 1000
 	m := &Monitor{cfg: Config{NodeID: "self", Clock: clock.Real()}}
-	m.cache.put("a", &peerStatus{replicas: map[uint32]timedReport{1: {ReplicaReport: placement.ReplicaReport{Applied: 7}}}}, m.cfg.Clock.Mono()+time.Hour)
-	for receiver, want := range map[string]bool{"a": false, "b": true} {
-		status := raftgroup.Status{Commit: 7, Peers: []raftgroup.Peer{{ID: "a"}}, ReceivingSnapshot: []string{receiver}}
-		if got := m.membersOf(1, 7, &status)[0]; got.CaughtUp != want {
-			t.Errorf("while %s receives a snapshot, the member is %+v", receiver, got)
+	current := &peerStatus{replicas: map[uint32]timedReport{1: {ReplicaReport: placement.ReplicaReport{Applied: commit}}}}
+	m.cache.put("a", current, m.cfg.Clock.Mono()+time.Hour)
+	for stored, want := range map[uint64]bool{0: false, 500: false, commit: true} {
+		status := raftgroup.Status{Leader: true, Commit: commit, Peers: []raftgroup.Peer{{ID: "a"}}, Stored: map[string]uint64{"a": stored}}
+		if got := m.membersOf(1, commit, &status)[0]; got.CaughtUp != want {
+			t.Errorf("with a log up to %d, the member is %+v", stored, got)
 		}
 	}
 }
