@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/async/notify"
 )
 
 // followerSpeeds picks the fastest followers that a quorum needs. They receive entries at once, and
@@ -29,6 +29,7 @@ type speed struct {
 	sent    time.Time     // when the message in flight was sent, or zero
 	lagging bool          // whether it refused the latest entries or is receiving a snapshot
 	needed  bool          // whether it received the latest entries without delay
+	hurried chan struct{} // notified when a read at the follower waits for entries
 }
 
 const (
@@ -47,10 +48,26 @@ func (t *groupTransport) delayNonQuorum(to raft.ServerAddress, req *raft.AppendE
 		return
 	}
 	for range delayPausesMax {
-		if !t.speeds.mayDelay(string(to), t.g.voters.load()) || !clock.Pause(t.ctx, delayPause) {
+		if !t.speeds.mayDelay(string(to), t.g.voters.load()) {
+			return
+		}
+		select {
+		case <-time.After(delayPause):
+		case <-t.speeds.hurried(string(to)):
+			return
+		case <-t.ctx.Done():
 			return
 		}
 	}
+}
+
+// hurry ends the delay of a follower's current or next batch.
+func (s *followerSpeeds) hurry(to string) { notify.Send(s.hurried(to)) }
+
+func (s *followerSpeeds) hurried(to string) chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.of(to).hurried
 }
 
 // mayDelay reports whether a follower may receive entries late. It ranks all followers together, so
@@ -89,7 +106,7 @@ func (s *followerSpeeds) of(addr string) *speed {
 		s.by = map[string]*speed{}
 	}
 	if s.by[addr] == nil {
-		s.by[addr] = &speed{}
+		s.by[addr] = &speed{hurried: make(chan struct{}, 1)}
 	}
 	return s.by[addr]
 }

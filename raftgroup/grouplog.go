@@ -18,6 +18,8 @@ type groupLog struct {
 	admit     func(bytes int) error           // HostConfig.AdmitEntries; may be nil
 	unstable  unstableLog
 	backlog   applyBacklog
+	// received is the highest index that the replica has stored as a follower since the log was opened.
+	received progress
 	// storing is the last index of the entries for whose sync Raft is waiting, or 0.
 	storing atomic.Uint64
 	// asyncAppender returns the instance that may replicate the entries while they are being
@@ -75,6 +77,9 @@ func (l *groupLog) StoreLogs(entries []*raft.Log) error {
 	}
 	err := l.LogStore.StoreLogs(entries)
 	l.notifyStored(entries)
+	if err == nil {
+		l.received.advance(entries[len(entries)-1].Index)
+	}
 	cut := l.truncated.Swap(false)
 	if err != nil && (cut || entries[0].Type == raft.LogConfiguration && l.leads()) {
 		l.onDiverged()
