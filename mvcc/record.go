@@ -119,11 +119,16 @@ func (s *stored) encode() []byte {
 	return append(dst, s.Value...)
 }
 
-func (s *stored) inlineBytes() int {
-	if s.chunks > 0 {
-		return 0
+// staleBytes returns how much of the value becomes garbage in Badger when the version is replaced. Chunks stay as history,
+// unless the version keeps none.
+func (s *stored) staleBytes() int {
+	switch {
+	case s.chunks == 0:
+		return len(s.Value)
+	case s.NoRev:
+		return int(s.chunks)
 	}
-	return len(s.Value)
+	return 0
 }
 
 func (s *stored) encodedBytes() int { return 32 + len(s.Value) }

@@ -25,7 +25,7 @@ type Change struct {
 	WasFlushed bool
 	// WasExpireAt is the expiry time of the previous version, or 0.
 	WasExpireAt op.Timestamp
-	// WasBytes is the size of the previous version's value, unless that is stored in chunks.
+	// WasBytes is the size of the previous version's value, unless that stays in its chunks as history.
 	WasBytes int
 	// Cause is the kind of the operation that the state machine applied. A Multi or Resolve may
 	// stand for several operations.
@@ -122,7 +122,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	if w.Notify != nil {
 		w.Notify(Change{Name: n, Record: next, WasLive: had && old.TS > 0 && !old.Deleted,
 			SameRev: had && old.TS > 0 && old.Rev == next.Rev, WasFlushed: old.flushedAt != 0, WasExpireAt: old.ExpireAt,
-			WasBytes: old.inlineBytes(), Events: events})
+			WasBytes: old.staleBytes(), Events: events})
 	}
 }
 

@@ -28,6 +28,9 @@ type writeBuffer struct {
 	dead    *DeadSpans
 	live    *liveKeys
 	history *historyFiles
+	copies  *Copies
+	// writing is held while a flush writes to Badger, and by other work that writes what it has read from the base.
+	writing chanMutex
 
 	mu           sync.RWMutex
 	active       *bufferTable
@@ -55,6 +58,8 @@ type view struct {
 	base *base
 	dead deadList
 	live liveindex.View
+	// copied is set if the copies in base are complete, apart from those of the writes in runs.
+	copied bool
 	// files holds the filed versions that are not in runs. floors applies to both.
 	files  *history.Set
 	floors history.Floors
@@ -80,6 +85,7 @@ func (p *writeBuffer) renewBase() error {
 func (p *writeBuffer) adopt(txn *badger.Txn) {
 	next := &base{txn: txn}
 	next.refs.Store(1)
+	p.bases.Store(next, nil)
 	old := p.base
 	if old == nil || old.txn.ReadTs() <= txn.ReadTs() {
 		p.base = next
@@ -104,6 +110,7 @@ func (p *writeBuffer) newView() view {
 	defer p.mu.Unlock()
 	p.sortTails()
 	v := view{runs: p.active.runs, base: p.base, dead: p.dead.current(), live: p.live.index.View(), files: p.files, floors: p.floors}
+	v.copied = p.copies.State() == CopiesComplete
 	if p.frozen != nil {
 		v.runs = slices.Concat(v.runs, p.frozen.runs)
 	}
@@ -309,7 +316,12 @@ func (p *writeBuffer) flushTable(t *bufferTable) error {
 	if err != nil {
 		return err
 	}
+	p.writing.lock()
+	defer p.writing.unlock()
 	if err := p.writeThrough(writes); err != nil {
+		return err
+	}
+	if err := p.copies.follow(writes); err != nil {
 		return err
 	}
 	txn, err := p.readTxn()

@@ -3,9 +3,11 @@ package storage
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
+	"github.com/dgraph-io/badger/v4/y"
 
 	"kahuna/internal/storage/badgerx"
 )
@@ -16,11 +18,19 @@ import (
 // the key. Badger compacts a level only when it is too large, and tombstones are small: those for
 // all 1 KiB values of a level fit in the level above. Deleting everything may therefore free
 // nothing, so a caller that has deleted much data calls ForceCompaction.
+//
+// A compaction keeps what an open snapshot sees, and may carry that into the last level, which Badger never compacts by itself.
+// A forced compaction therefore rewrites the last level too. If an older snapshot was open, it runs again once that has closed.
 type compactor struct {
 	*engine
 	buffer  *writeBuffer
 	running chanMutex // held during a forced compaction
+	// repeatAt is the Badger version of the last forced compaction that an older snapshot has held back, or 0.
+	repeatAt atomic.Uint64
 }
+
+// repeatPollInterval is how often the compactor checks whether it can repeat a compaction.
+const repeatPollInterval = 500 * time.Millisecond
 
 // compactionCloseWait is how long Close waits for a forced compaction, which Badger cannot cancel.
 const compactionCloseWait = 2 * time.Second
@@ -29,24 +39,59 @@ const compactionCloseWait = 2 * time.Second
 // deleted keys and rewrites most of the store. It returns false if one is already running, the disk
 // is too full for it, or the store is closing or has failed.
 func (s *Store) ForceCompaction() bool {
-	if s.begin() != nil {
+	r := s.compactor
+	if !r.tryStart() {
 		return false
 	}
-	defer s.end()
-	if !s.space.leavesHeadroom(0) && !(s.compactor.hasLowerLevels() && s.space.canCompact()) {
+	go func() {
+		heldAt := r.flatten()
+		mustRepeat := heldAt > 0 && r.repeatAt.Swap(heldAt) == 0
+		r.running.unlock()
+		if mustRepeat {
+			r.repeat()
+		}
+	}()
+	return true
+}
+
+// tryStart acquires running if a forced compaction can start now.
+func (r *compactor) tryStart() bool {
+	if r.begin() != nil {
+		return false
+	}
+	defer r.end()
+	if !r.space.leavesHeadroom(0) && !(r.hasLowerLevels() && r.space.canCompact()) {
 		return false
 	}
 	select {
-	case s.compactor.running <- struct{}{}:
-		go s.compactor.flatten()
+	case r.running <- struct{}{}:
 		return true
 	default:
 		return false
 	}
 }
 
-func (r *compactor) flatten() {
-	defer r.running.unlock()
+// repeat runs one forced compaction when no snapshot is older than repeatAt.
+func (r *compactor) repeat() {
+	for r.pause(repeatPollInterval) {
+		version := r.repeatAt.Load()
+		if r.readsBelow(version) || !r.tryStart() {
+			continue
+		}
+		due := r.repeatAt.CompareAndSwap(version, 0)
+		if due {
+			r.flatten()
+		}
+		r.running.unlock()
+		if due {
+			return
+		}
+	}
+}
+
+// flatten compacts all levels into one. If a snapshot keeps data that was deleted before, it returns a version that
+// this snapshot does not see. Otherwise it returns 0. The caller holds running.
+func (r *compactor) flatten() (heldAt uint64) {
 	var err error
 	defer r.recoverPanic(nil, &err)
 	before, _ := r.treeBytes()
@@ -54,10 +99,7 @@ func (r *compactor) flatten() {
 		err = r.db.Flatten(1)
 	}
 	if err == nil && r.space.leavesHeadroom(0) {
-		err = r.rotateMemtables()
-		if err == nil {
-			err = r.db.Flatten(1)
-		}
+		heldAt, err = r.flattenAll()
 	}
 	if err != nil {
 		// There was nothing to compact, another compaction interfered, or the store is closing. No
@@ -66,6 +108,61 @@ func (r *compactor) flatten() {
 	}
 	after, _ := r.treeBytes()
 	r.fatal.log.Info().Int64("before_bytes", before).Int64("after_bytes", after).Msg("forced compaction finished")
+	return heldAt
+}
+
+// flattenAll is flatten for a disk that has room for the memtables.
+func (r *compactor) flattenAll() (heldAt uint64, err error) {
+	if err := r.buffer.flush(); err != nil {
+		return 0, err
+	}
+	if err := r.touchLastLevel(); err != nil {
+		return 0, err
+	}
+	version := r.buffer.flushedVersion()
+	if err := r.rotateMemtables(); err != nil {
+		return 0, err
+	}
+	if r.readsBelow(version) {
+		heldAt = version
+	}
+	return heldAt, r.db.Flatten(1)
+}
+
+// touchLastLevel writes one key of each table of the last level again, without changing it. Flatten rewrites only the
+// tables that a key from above falls into. It always raises the base's version, because Badger keeps the old versions that
+// the version of an open transaction has replaced.
+func (r *compactor) touchLastLevel() error {
+	tables, err := r.listTables()
+	if err != nil {
+		return err
+	}
+	r.buffer.writing.lock()
+	defer r.buffer.writing.unlock()
+	if err := r.buffer.renewBase(); err != nil { // The base must have all writes, including those of a pass over the copies.
+		return err
+	}
+	v := r.buffer.newView()
+	defer r.releaseView(v)
+	writes := []*write{{key: witnessKey, value: witnessValue}}
+	for _, t := range tables {
+		key := y.ParseKey(t.Left)
+		if Kind(key[0]) == KindFormat { // The version of the copies' marker has a meaning.
+			key = y.ParseKey(t.Right)
+		}
+		if t.Level < r.db.Opts().MaxLevels-1 || Kind(key[0]) == KindFormat {
+			continue
+		}
+		value, exists, err := r.getBase(v.base, key)
+		if err != nil {
+			return err
+		}
+		writes = append(writes, &write{key: key, value: value, deleted: !exists})
+	}
+	if err := r.writePadding(writes...); err != nil {
+		return err
+	}
+	return r.buffer.renewBase()
 }
 
 // stop prevents further compactions and waits for the running one. It returns false on timeout, and
@@ -162,7 +259,7 @@ func (r *compactor) writePadding(writes ...*write) error {
 	for _, w := range writes {
 		all = append(all, newRunEntry(w))
 	}
-	if err := r.writeThrough(all); err != nil {
+	if err := r.writeAll(all); err != nil {
 		return r.fatal.raise(err)
 	}
 	return nil

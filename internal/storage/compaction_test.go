@@ -3,7 +3,9 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/base/testutil/disktest"
@@ -30,6 +32,44 @@ func fillAndDelete(t *testing.T, s *Store, n int) {
 	}
 }
 
+func forceAndWait(t *testing.T, s *Store) {
+	t.Helper()
+	if !s.ForceCompaction() {
+		t.Fatal("nothing was begun")
+	}
+	s.compactor.running.lock()
+	s.compactor.running.unlock()
+}
+
+// The first compaction carries the deleted values into the last level, and no later write falls into their tables.
+func TestForcedCompactionIsRepeatedAfterASnapshot(t *testing.T) {
+	longtest.SkipIfShort(t)
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := openTest(t, dir)
+		const n, bytes = 1000, 1000 * 10_000
+		old := s.Snapshot()
+		fillAndDelete(t, s, n)
+		forceAndWait(t, s)
+		tables := func() (ids []uint64) {
+			for _, table := range s.db.Tables() {
+				ids = append(ids, table.ID)
+			}
+			return ids
+		}
+		before := tables()
+		time.Sleep(10 * time.Second)
+		if size, _ := s.Size(); size < bytes || !slices.Equal(tables(), before) {
+			t.Errorf("beside the snapshot, the store has %d bytes, and the tables %v became %v", size, before, tables())
+		}
+		old.Close()
+		time.Sleep(10 * time.Second)
+		if size, _ := s.Size(); size > bytes/4 || s.compactor.repeatAt.Load() != 0 {
+			t.Errorf("after the snapshot, %d of %d bytes are left", size, bytes)
+		}
+	})
+}
+
 // A forced compaction frees the space of deleted keys and keeps the others.
 func TestForcedCompaction(t *testing.T) {
 	longtest.SkipIfShort(t)
@@ -45,11 +85,7 @@ func reclaim(t *testing.T, memtable int64) {
 	const n = 2000
 	fillAndDelete(t, s, n)
 	defer s.Close()
-	if !s.ForceCompaction() {
-		t.Fatal("nothing was begun")
-	}
-	s.compactor.running.lock() // waits for the compaction
-	s.compactor.running.unlock()
+	forceAndWait(t, s)
 	if left, err := s.Size(); err != nil || left > n*10_000/4 {
 		t.Errorf("of %d bytes, all but a hundredth of which were deleted, %d are left: %v", n*10_000, left, err)
 	}

@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"sync"
 	"sync/atomic"
 
 	badger "github.com/dgraph-io/badger/v4"
@@ -30,6 +31,8 @@ type engine struct {
 	// ended is closed when Close begins.
 	ended     chan struct{}
 	memLister badgerx.MemLister
+	// bases has a key for each *base that is still referenced.
+	bases sync.Map
 	// rowsScanned is the result of Store.RowsScanned.
 	rowsScanned atomic.Uint64
 }
@@ -207,6 +210,22 @@ func (e *engine) writeThrough(writes run) (err error) {
 	return txn.Commit()
 }
 
+// writeAll writes rows in order, in as few transactions as they need.
+func (e *engine) writeAll(rows run) error {
+	for len(rows) > 0 {
+		var txn bufferTable
+		for txn.keys < len(rows) && txn.fits(rows[txn.keys].size(), 1, e.limits) {
+			txn.bytes += rows[txn.keys].size()
+			txn.keys++
+		}
+		if err := e.writeThrough(rows[:txn.keys]); err != nil {
+			return err
+		}
+		rows = rows[txn.keys:]
+	}
+	return nil
+}
+
 // fillTxn adds writes to a Badger transaction.
 func fillTxn(txn *badger.Txn, writes run) error {
 	entries := make([]badger.Entry, 0, len(writes)+1)
@@ -242,6 +261,17 @@ func (e *engine) releaseView(v view) {
 func (e *engine) release(b *base) {
 	if b.refs.Add(-1) == 0 && e.reads.begin() {
 		b.txn.Discard()
+		e.bases.Delete(b)
 		e.reads.end()
 	}
+}
+
+// readsBelow reports whether a base is open that does not see a Badger version.
+func (e *engine) readsBelow(version uint64) bool {
+	for b := range e.bases.Range {
+		if b.(*base).txn.ReadTs() < version {
+			return true
+		}
+	}
+	return false
 }

@@ -21,10 +21,11 @@ type Kind byte
 //	t [slot 2][esc(primary key)][primary space 1][transaction 8]   transaction record
 //	x [expiry 8][space 1][slot 2][esc(key)][sub]                   expiry index
 //	n [space 1][esc(key)]                                          name index (nameindex.go)
+//	v [space 1][esc(key)]                                          copy of a current version (copies.go)
 //	c [space 1][millisecond 6][hash 8]                             change index (changeindex.go)
 //	p [partition 4][what 1]...                                     replica state
 //	m [what 1]...                                                  meta group state
-//	f ...                                                          format, witness, padding, history catalog
+//	f ...                                                          format, witness, padding, history catalog, marker of the copies
 //
 // Numbers are big endian. The space precedes the slot, so that the keys of one space in a range of
 // slots are contiguous.
@@ -36,6 +37,7 @@ const (
 	KindRecord    Kind = 't'
 	KindExpiry    Kind = 'x'
 	KindName      Kind = 'n'
+	KindCopy      Kind = 'v'
 	KindChange    Kind = 'c'
 	KindPartition Kind = 'p'
 	KindMeta      Kind = 'm'
@@ -191,7 +193,7 @@ func PrefixEnd(dst, prefix []byte) []byte {
 
 // Bounds returns the storage key range [lo, hi) of a kind and space for the positions [from, to). A
 // zero to means the end of the space. KindRecord ignores the space. Bounds panics for KindExpiry,
-// KindName, KindPartition and KindMeta, which are not ordered by position.
+// KindName, KindCopy, KindPartition and KindMeta, which are not ordered by position.
 func Bounds(k Kind, space op.Space, from, to op.Position) (lo, hi []byte) {
 	head := make([]byte, 0, 2)
 	switch k {

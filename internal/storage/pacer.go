@@ -46,13 +46,35 @@ func (s *Store) tableInterval() time.Duration {
 	return pacedInterval(s.db.Levels(), s.level0Tables)
 }
 
-// pacedInterval doubles the rate for each table by which level 0 exceeds its limit. Badger postpones level 0 while
-// the levels below are too large, so that backlog covers them too.
+// pacedInterval doubles the rate for each table by which level 0 exceeds its limit. That backlog also shows if the
+// levels below lag, because each compaction of level 0 must then rewrite a larger base level.
 func pacedInterval(levels []badger.LevelInfo, level0Tables int) time.Duration {
 	backlog := max(levels[0].NumTables-level0Tables, 0)
 	if backlog >= pacedBacklogMax {
 		return 0
 	}
-	largestTable := levels[len(levels)-1].TargetFileSize
-	return time.Duration(largestTable) * time.Second / pacedRate >> backlog
+	return time.Duration(outputTableBytes(levels)) * time.Second / pacedRate >> backlog
+}
+
+// outputTableBytes returns the size of the largest tables that a compaction may be writing. Level 0 goes to the base
+// level, and a level that has reached its target goes to the next one, whose tables are larger.
+func outputTableBytes(levels []badger.LevelInfo) (size int64) {
+	for i := 1; i < len(levels); i++ {
+		above := levels[i-1]
+		aboveIsFull := i > 1 && above.Size >= above.TargetSize
+		if levels[i].IsBaseLevel || aboveIsFull {
+			size = max(size, levels[i].TargetFileSize)
+		}
+	}
+	return size
+}
+
+// CompactionsLag reports whether level 0 exceeds its limit. Background work that writes much should then wait, because
+// Badger stalls all writes if that level keeps growing.
+func (s *Store) CompactionsLag() bool {
+	if s.begin() != nil {
+		return false
+	}
+	defer s.end()
+	return s.db.Levels()[0].NumTables > s.level0Tables
 }

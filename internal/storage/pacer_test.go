@@ -14,8 +14,23 @@ import (
 func TestPaceFollowsTheBacklog(t *testing.T) {
 	const quarter = time.Second / 4
 	for tables, want := range map[int]time.Duration{0: quarter, 10: quarter, 11: quarter / 2, 13: quarter / 8, 14: 0, 25: 0} {
-		if got := pacedInterval([]badger.LevelInfo{{NumTables: tables}, {TargetFileSize: 8 << 20}}, 10); got != want {
+		if got := pacedInterval([]badger.LevelInfo{{NumTables: tables}, {IsBaseLevel: true, TargetFileSize: 8 << 20}}, 10); got != want {
 			t.Errorf("with %d tables in level 0, the interval is %v, want %v", tables, got, want)
+		}
+	}
+}
+
+func TestPaceFollowsTheSizeOfTheOutput(t *testing.T) {
+	for full, want := range map[int]time.Duration{0: time.Second / 4, 1: time.Second / 2, 2: time.Second} {
+		levels := []badger.LevelInfo{
+			{NumTables: 10},
+			{IsBaseLevel: true, TargetSize: 1 << 28, TargetFileSize: 8 << 20},
+			{TargetSize: 1 << 31, TargetFileSize: 16 << 20},
+			{TargetSize: 1 << 34, Size: 1 << 34, TargetFileSize: 32 << 20},
+		}
+		levels[full].Size = levels[full].TargetSize
+		if got := pacedInterval(levels, 10); got != want {
+			t.Errorf("while level %d is full, the interval is %v, want %v", full, got, want)
 		}
 	}
 }

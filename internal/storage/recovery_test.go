@@ -7,11 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/storage/badgerx"
 )
 
@@ -199,4 +203,42 @@ func TestPlanForMissingTable(t *testing.T) {
 	must(t, writeCheckpoint(original, &checkpoint{boot: "boot-1"}))
 	damageInPlace(t, filepath.Join(original, "000001.sst"), 5)
 	requireDamage(t, original)
+}
+
+// Compactions wait until Badger is open, so the memtables of a crash must not wait for a compaction.
+func TestStoreOpensAfterACrashInAWriteStall(t *testing.T) {
+	longtest.SkipIfShort(t)
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(dir)
+		must(t, mustOpen(t, o).Close())
+		s := mustOpen(t, o)
+		must(t, s.Checkpoint(nil))
+		// Virtual time stands still while the test writes, so no compaction begins.
+		stall, keys := s.db.Opts().NumLevelZeroTablesStall, 0
+		for {
+			mems, _, err := badgerx.ListFiles(dir)
+			must(t, err)
+			if s.db.Levels()[0].NumTables == stall && len(mems) == memTablesMax+2 {
+				break
+			}
+			set(t, s, scatteredKey(keys), strings.Repeat("v", 50_000))
+			must(t, s.buffer.flush())
+			keys++
+			synctest.Wait()
+		}
+		o.Dir = copyDir(t, dir)
+		must(t, s.Close())
+		opened := make(chan *Store, 1)
+		go func() { opened <- mustOpen(t, o) }()
+		select {
+		case s = <-opened:
+		case <-time.After(time.Minute):
+			t.Fatal("the store does not open")
+		}
+		defer s.Close()
+		if get(t, s, scatteredKey(keys-1)) == "-" {
+			t.Error("the last key is missing")
+		}
+	})
 }

@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/dgraph-io/badger/v4/y"
-
 	"kahuna/internal/op"
+	"kahuna/internal/storage/badgerx"
 )
 
 // Span is the inclusive key range and the size of one table.
 type Span struct {
 	First, Last []byte
 	Bytes       int64
+	// CopyBytes is the part of Bytes that belongs to the copies, and so to no partition.
+	CopyBytes int64
 }
 
 // Size returns the total size of the tables and history files. Data that is only in memory is not
@@ -36,20 +37,53 @@ func (e *engine) treeBytes() (bytes int64, err error) {
 	return bytes, nil
 }
 
-// Spans returns the spans of all tables and history files. Data that is only in memory is not included.
-func (s *Store) Spans() ([]Span, error) {
-	if err := s.begin(); err != nil {
+// TableSizes are sizes in Badger's tables, including the versions that no compaction has dropped yet.
+type TableSizes struct {
+	Copies int64
+	// KeyRecords is the size of the records that get copies.
+	KeyRecords int64
+}
+
+// TableSizes returns the sizes in Badger's tables.
+func (s *Store) TableSizes() (sizes TableSizes, err error) {
+	tables, err := s.extents(keyRange(allCopies()), keyRange(keyRecords()))
+	for _, t := range tables {
+		sizes.Copies += t.Within[0]
+		sizes.KeyRecords += t.Within[1]
+	}
+	return sizes, err
+}
+
+func keyRange(lo, hi []byte) badgerx.KeyRange { return badgerx.KeyRange{Lo: lo, Hi: hi} }
+
+// extents is badgerx.Reader.Extents.
+func (e *engine) extents(ranges ...badgerx.KeyRange) (tables []badgerx.Extent, err error) {
+	if err := e.begin(); err != nil {
 		return nil, err
 	}
-	defer s.end()
+	defer e.end()
+	defer e.recoverPanic(nil, &err)
+	tables, err = e.checked.Extents(ranges...)
+	if err != nil {
+		return nil, e.fatal.raise(err)
+	}
+	return tables, nil
+}
+
+// Spans returns the spans of all tables and history files. Data that is only in memory is not included.
+func (s *Store) Spans() ([]Span, error) {
+	tables, err := s.extents(keyRange(allCopies()))
+	if err != nil {
+		return nil, err
+	}
 	var spans []Span
-	for _, t := range s.db.Tables() {
-		spans = append(spans, Span{y.ParseKey(t.Left), y.ParseKey(t.Right), int64(t.OnDiskSize)})
+	for _, t := range tables {
+		spans = append(spans, Span{First: t.First, Last: t.Last, Bytes: t.Bytes, CopyBytes: t.Within[0]})
 	}
 	files, _ := s.history.Current()
 	defer files.Release()
 	files.Extents(func(first, last []byte, bytes int64) {
-		spans = append(spans, Span{first, last, bytes})
+		spans = append(spans, Span{First: first, Last: last, Bytes: bytes})
 	})
 	return spans, nil
 }
@@ -64,7 +98,7 @@ func (s *Span) Share(from, to op.Position) int64 {
 		if to.Slot == 0 && len(to.Name) == 0 {
 			end = op.Slots
 		}
-		return s.Bytes * max(0, end-first) / op.Slots
+		return (s.Bytes - s.CopyBytes) * max(0, end-first) / op.Slots
 	}
 	lo, hi := Bounds(Kind(s.First[0]), op.Space(s.First[1]), from, to)
 	if bytes.Compare(hi, s.First) <= 0 || bytes.Compare(lo, s.Last) > 0 {

@@ -91,6 +91,12 @@ func open(o Options) (*Store, error) {
 	}
 	openBytes := max(o.MemTableBytes, replayBytes)
 	options := o.badger(s.limits, logger).WithMemTableSize(openBytes)
+	// Badger opens only once it can flush the memtables of a crash, and no compaction makes room for them before that.
+	level0, err := badgerx.Level0AfterReplay(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	options.NumLevelZeroTablesStall = max(options.NumLevelZeroTablesStall, level0)
 	s.level0Tables = options.NumLevelZeroTables
 	s.mismatchesAtOpen = badgerx.ChecksumMismatches()
 	beforeOpen := badgerx.LatestRecord()
@@ -112,7 +118,7 @@ func open(o Options) (*Store, error) {
 		_ = s.await(s.closeBadger)
 		return nil, err
 	}
-	if err := s.start(); err != nil {
+	if err := s.start(o); err != nil {
 		s.checked.Close()
 		_ = s.await(s.closeBadger)
 		return nil, err
@@ -121,7 +127,7 @@ func open(o Options) (*Store, error) {
 }
 
 // start loads the store's own state from Badger and starts its goroutines.
-func (s *Store) start() error {
+func (s *Store) start(o Options) error {
 	err := s.buffer.renewBase()
 	if err != nil {
 		return err
@@ -129,7 +135,12 @@ func (s *Store) start() error {
 	if err := s.history.open(); err != nil {
 		return err
 	}
-	s.history.format, err = ensureFormat(s)
+	if !o.IgnoreCopies {
+		err = s.buffer.copies.open()
+	}
+	if err == nil {
+		s.history.format, err = ensureFormat(s)
+	}
 	if err == nil {
 		err = s.changes.open(s)
 	}
@@ -161,7 +172,8 @@ func newStore(o Options) *Store {
 		engine: e, free: o.DiskFree, memtableBytes: o.MemTableBytes, flushAt: o.FlushBytes,
 		opened: make(chan struct{}), interrupted: make(chan struct{}), compactions: map[int]int64{},
 	}
-	buffer := &writeBuffer{engine: e, active: &bufferTable{}}
+	buffer := &writeBuffer{engine: e, active: &bufferTable{}, writing: make(chanMutex, 1)}
+	buffer.copies = &Copies{engine: e, buffer: buffer}
 	s := &Store{
 		engine:       e,
 		buffer:       buffer,

@@ -29,7 +29,7 @@ func AllowLargeBatches(t testing.TB) {
 }
 
 // Open opens a store in a directory and closes it at the end of the test.
-func Open(t testing.TB, dir string) *storage.Store {
+func Open(t testing.TB, dir string, tune ...func(*storage.Options)) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
 	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault, Tombstone: mvcc.Tombstone}
@@ -37,6 +37,9 @@ func Open(t testing.TB, dir string) *storage.Store {
 	if !largeBatches && !benchmark {
 		options.MemTableBytes = smallMemTableBytes
 		options.FlushBytes = smallMemTableBytes / 2 // Close then builds its table in a smaller buffer.
+	}
+	for _, change := range tune {
+		change(&options)
 	}
 	s, err := storage.Open(options)
 	if err != nil {

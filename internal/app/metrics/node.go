@@ -59,6 +59,11 @@ func (c *Collector) storageMetrics(e *scrape, s *node.Stats) {
 	e.gauge("log_bytes", "Size of the log's files.", float64(s.Log.DiskBytes))
 	e.gauge("store_bytes", "Size of the store's tables.", float64(s.StoreBytes))
 	e.counter("store_rows_scanned_total", "Rows of the store that scans have visited, including deleted ones.", float64(c.Node.Store().RowsScanned()))
+	tables, _ := c.Node.Store().TableSizes() // The store has reported an error.
+	e.gauge("store_copy_bytes", "Part of store_bytes that the copies of the keys in name order take.", float64(tables.Copies))
+	points, copies := c.Node.Store().Copies().Reads()
+	e.counter("listing_point_reads_total", "Uncached records that listings have read one by one.", float64(points))
+	e.counter("listing_copy_reads_total", "Uncached records that listings have read from the copies in name order.", float64(copies))
 	e.gauge("live_index_bytes", "Memory of the index of held locks, leases and open transactions.", float64(c.Node.Store().LiveIndexBytes()))
 	e.gauge("history_safe_point_age_seconds", "Age of the safe point, which is how far back history is readable; 0 if there is none yet.",
 		s.SafeAge.Seconds())

@@ -108,15 +108,19 @@ func (d *Disk) Reserved() uint64 { return d.reserved.Load() }
 
 // Room returns the free bytes above the reserve, on the volume that has fewer. It is unlimited if the disk is not measured.
 func (d *Disk) Room() uint64 {
+	if log, separate := d.LogVolume(); separate {
+		return min(d.StoreRoom(), log.Free-min(log.Free, log.Reserve))
+	}
+	return d.StoreRoom()
+}
+
+// StoreRoom is Room for the store's volume.
+func (d *Disk) StoreRoom() uint64 {
 	free, measured := d.Free()
 	if !measured {
 		return math.MaxUint64
 	}
-	room := free - min(free, d.Reserved())
-	if log, separate := d.LogVolume(); separate {
-		return min(room, log.Free-min(log.Free, log.Reserve))
-	}
-	return room
+	return free - min(free, d.Reserved())
 }
 
 // Low reports whether writes are refused.

@@ -73,6 +73,8 @@ type Deps struct {
 	// Joined reports whether the node is a member and knows the range map. The node need not be
 	// ready: a partition without a quorum must not stop collection in the others.
 	Joined func() bool
+	// CacheFull reports whether the record cache evicts records.
+	CacheFull func() bool
 	// OnFatal is called with an error after which the node must stop.
 	OnFatal func(error)
 	Logger  zerolog.Logger
@@ -87,7 +89,7 @@ type Collector struct {
 	limit     historyLimit
 
 	collected atomic.Uint64 // Versions removed by this node's proposals.
-	cleared   atomic.Int64  // Bytes of destroyed replicas and of trimmed change index rows.
+	cleared   atomic.Int64  // Bytes of destroyed replicas, trimmed change index rows and dropped copies.
 
 	truncateNow chan struct{} // Starts a round of truncateLogs early.
 
@@ -109,7 +111,7 @@ func (c *Collector) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	all := []func(context.Context){
 		c.advanceSafePoint, c.collectVersions, c.expireKeys, c.collectRecords, c.truncateLogs, c.monitorDisk, c.limitHistory,
-		c.finishFlushes, c.learnDeadSpans, c.maintainChangeIndex,
+		c.finishFlushes, c.learnDeadSpans, c.maintainChangeIndex, c.maintainCopies,
 	}
 	if c.cfg.Restoring {
 		all = []func(context.Context){c.truncateLogs, c.monitorDisk}

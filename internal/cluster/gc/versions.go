@@ -169,12 +169,19 @@ func (c *Collector) maybeCompact() {
 		freed += r.Machine().Freed()
 	}
 	c.compactedAt = min(c.compactedAt, freed) // The sum falls when a replica is removed.
-	size, err := c.deps.Store.Size()
-	worth := max(compactBytesMin, size/4)
-	if c.deps.Disk.StoreLow() {
-		worth = compactBytesMin
+	garbage := freed - c.compactedAt
+	if garbage < compactBytesMin {
+		return
 	}
-	if err == nil && freed-c.compactedAt >= worth && c.deps.Store.ForceCompaction() {
+	worthwhile := c.deps.Disk.StoreLow() || garbage >= c.sizeWithoutCopies()/4
+	if worthwhile && c.deps.Store.ForceCompaction() {
 		c.compactedAt = freed
 	}
+}
+
+// sizeWithoutCopies returns the size of the store's own data. A freed record also frees its copy, which no counter includes.
+func (c *Collector) sizeWithoutCopies() int64 {
+	size, _ := c.deps.Store.Size() // A store that has failed refuses the compaction too.
+	tables, _ := c.deps.Store.TableSizes()
+	return size - tables.Copies
 }

@@ -125,7 +125,7 @@ func (n *Node) buildServices(ctx context.Context) {
 	cfg.GC.RequestTimeout = cfg.Router.Timeout
 	n.gc = gc.New(cfg.GC, gc.Deps{
 		Store: n.store, Log: n.log, Disk: n.disk, Router: n.router, Meta: n.meta, Replica: n.set.Get, Replicas: n.set.All,
-		OnFatal: n.fatal, Logger: cfg.Logger,
+		OnFatal: n.fatal, Logger: cfg.Logger, CacheFull: func() bool { return n.caches.RecordStats().Full },
 		Joined: func() bool { return n.failed.Load() == nil && n.membership.Joined() },
 	})
 	n.watch = watch.New(id, watch.Deps{

@@ -252,8 +252,7 @@ func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op,
 	}
 	results := make([]op.Result, len(ops))
 	size, unread := 0, 0
-	caching := fsm.Caching(snap, ticket)
-	points := &mvcc.AssumeLive{Reader: fsm.Observed(caching, observer)}
+	points := &mvcc.AssumeLive{Reader: fsm.Observed(fsm.Caching(snap, ticket), observer)}
 	for i, o := range ops {
 		if size >= readBytesMax {
 			ops, results, unread = ops[:i], results[:i], len(ops)-i
@@ -262,14 +261,16 @@ func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op,
 		if i > 0 && ctx.Err() != nil {
 			return nil, 0, ctx.Err() // each operation may scan a whole range, and the caller has gone
 		}
-		var store mvcc.Reader = snap
 		switch {
 		case op.Is(o, op.PointRead):
-			store = points
+			results[i], err = r.machine.Read(points, at, o)
 		case o.Kind() == op.KindScan:
-			store = caching
+			listing := snap.Listing()
+			results[i], err = r.machine.Read(fsm.Caching(listing, ticket), at, o)
+			listing.Done()
+		default:
+			results[i], err = r.machine.Read(snap, at, o)
 		}
-		results[i], err = r.machine.Read(store, at, o)
 		if err != nil {
 			return nil, points.Expiry, err
 		}

@@ -26,6 +26,8 @@ type applier struct {
 	cache *recordCache
 	// freed counts the bytes that deletions, GC and clearing have freed in Badger. Any goroutine may read it.
 	freed atomic.Int64
+	// grown is the part of the values' recent growth that later overwrites have not undone; see countFreed.
+	grown int
 	// newest is the last timestamp of the latest operation that has begun. Any goroutine may read it.
 	newest     atomic.Uint64
 	mergeLocks mergeLocks
@@ -145,8 +147,8 @@ func (a *applier) applyBatches(
 
 // recordChange updates the live key counts and keeps the change for the observer.
 func (a *applier) recordChange(c mvcc.Change) {
-	if c.Record.Deleted && a.next.Version >= op.V3 {
-		a.freed.Add(int64(c.WasBytes)) // The value is filed, so no Collect counts its stale copy in Badger.
+	if c.WasLive && a.next.Version >= op.V3 {
+		a.countFreed(&c)
 	}
 	if c.Name.Space == op.SpacePage {
 		return // the change of the collection's key stands for its pages

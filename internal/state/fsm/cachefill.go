@@ -33,12 +33,28 @@ type cachingReader struct {
 	ticket Ticket
 }
 
+// cachedCopiesMax is how many records from the copies a listing adds to the cache. A repeated listing thus becomes cached
+// bit by bit, and a long one does not evict the records of point reads.
+const cachedCopiesMax = 8
+
+// bypassesCache reports whether a reader takes a record from its listing's copies without regard to the cache. The listing
+// passes that copy in any case.
+func bypassesCache(r mvcc.Reader, key []byte) bool {
+	caching, ok := r.(*cachingReader)
+	if !ok {
+		return false
+	}
+	listing, ok := caching.Reader.(*storage.Listing)
+	return ok && listing.CopyReads() >= cachedCopiesMax && !isPage(key)
+}
+
 func (r *cachingReader) Get(key []byte) ([]byte, bool, error) {
 	if isFirstChunk(key) && !isPage(key) && r.ticket.cache != nil {
 		return r.getChunk(key)
 	}
+	fills := isCurrent(key) && !isPage(key) && !bypassesCache(r, key)
 	value, exists, err := r.Reader.Get(key)
-	if err == nil && isCurrent(key) && !isPage(key) {
+	if err == nil && fills {
 		r.ticket.records.Fill(key, cached{Value: value, Exists: exists})
 	}
 	return value, exists, err

@@ -133,7 +133,7 @@ type timestampReader struct {
 }
 
 func (r timestampReader) Get(key []byte) ([]byte, bool, error) {
-	if isCurrent(key) {
+	if isCurrent(key) && !bypassesCache(r.Reader, key) {
 		if record := r.c.recordAt(key, r.at); record != nil {
 			return record, true, nil
 		}

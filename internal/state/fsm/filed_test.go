@@ -206,6 +206,27 @@ func TestDeletedValuesCountAsFreed(t *testing.T) {
 	}
 }
 
+func TestOverwritesCountAsFreedIfTheyShrinkTheData(t *testing.T) {
+	noHistory := func(key string, size int) *op.Set {
+		return &op.Set{Key: []byte(key), Value: make([]byte, size), NoRev: true}
+	}
+	for name, test := range map[string]struct {
+		writes RequestBatch
+		want   int64
+	}{
+		"a smaller value":           {RequestBatch{set("k", strings.Repeat("v", 1000)), set("k", "v")}, 999},
+		"sizes that even out":       {RequestBatch{set("k", "v"), set("k", strings.Repeat("v", 1000)), set("k", "v")}, 0},
+		"chunks that stay":          {RequestBatch{set("k", strings.Repeat("v", 5000)), set("k", "")}, 0},
+		"chunks without history":    {RequestBatch{noHistory("k", 5000), set("k", "")}, 5000},
+		"the same, in a deletion":   {RequestBatch{noHistory("k", 5000), &op.Delete{Key: []byte("k")}}, 5000},
+		"the same, with equal size": {RequestBatch{noHistory("k", 5000), noHistory("k", 5000)}, 0},
+	} {
+		r := replicaAt(t, op.V3)
+		r.do(test.writes)
+		expectEqual(t, name, r.Freed(), test.want)
+	}
+}
+
 // unfiledOnly is a reader that can only scan the unfiled versions.
 type unfiledOnly struct{ mvcc.UnfiledReader }
 

@@ -43,7 +43,24 @@ func (a *applier) collect(b *entryBatch, o *op.Collect, sub []byte) (op.Result, 
 	return res, err
 }
 
-// Freed returns approximately how many bytes deletions, GC and clearing have freed in Badger since the
+// grownBytesMax limits applier.grown.
+const grownBytesMax = 4 << 20
+
+// countFreed counts the bytes by which a write has reduced the live data. The old value is filed or dropped, so no Collect
+// counts it. Badger's own compactions follow the bytes that it receives, so they handle overwrites whose sizes even out.
+func (a *applier) countFreed(c *mvcc.Change) {
+	if c.Record.Deleted {
+		a.freed.Add(int64(c.WasBytes))
+		return
+	}
+	balance := a.grown + len(c.Record.Value) - c.WasBytes
+	if balance < 0 {
+		a.freed.Add(int64(-balance))
+	}
+	a.grown = min(max(balance, 0), grownBytesMax)
+}
+
+// Freed returns approximately how many bytes deletions, smaller values, GC and clearing have freed in Badger since the
 // replica was opened. A compaction returns them.
 func (m *Machine) Freed() int64 { return m.applier.freed.Load() }
 

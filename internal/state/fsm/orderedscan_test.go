@@ -27,8 +27,15 @@ type listHistory struct {
 	now   op.Timestamp
 	safe  op.Timestamp
 	open  map[string]open // intents by name
+	log   []partEntry     // the entries of on
 
 	intents, splits, installed, collected, pages, blocked, resolved, changes int
+}
+
+// partEntry is a log entry of one of a listHistory's partitions.
+type partEntry struct {
+	LogEntry
+	part int
 }
 
 // open is a transaction with one intent.
@@ -61,9 +68,13 @@ func (h *listHistory) on(part int, o op.Op) op.Result {
 	h.t.Helper()
 	p := h.parts[part]
 	p.now = h.now
-	res := p.one(o)
-	h.now = p.now
-	return res
+	e := p.entry(RequestBatch{o})
+	res, err := p.Apply([]LogEntry{e})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.now, h.log = p.now, append(h.log, partEntry{e, part})
+	return res[0][0]
 }
 
 func (h *listHistory) owner(key []byte) int {

@@ -47,6 +47,8 @@ func New(capacity int) *Cache {
 type Stats struct {
 	Bytes, Records int64
 	Hits, Misses   uint64
+	// Full is set if a shard has reached its capacity, so that new records evict others.
+	Full bool
 }
 
 // Stats returns the current size and the number of lookups so far.
@@ -56,6 +58,7 @@ func (c *Cache) Stats() (all Stats) {
 		s.mu.Lock()
 		all.Bytes, all.Records = all.Bytes+int64(s.bytes()), all.Records+int64(s.index.count)
 		all.Hits, all.Misses = all.Hits+s.hits, all.Misses+s.misses
+		all.Full = all.Full || s.isFull()
 		s.mu.Unlock()
 	}
 	return all

@@ -32,6 +32,9 @@ type shard struct {
 
 func (s *shard) bytes() int { return len(s.blocks)*blockBytes + len(s.index.slots)*slotBytes }
 
+// isFull reports whether the shard may not take another block.
+func (s *shard) isFull() bool { return s.bytes()+blockBytes > s.capacity }
+
 func (s *shard) placeOf(block, offset int) place {
 	return place((s.first+uint32(block))*placesPerBlock + uint32(offset/alignBytes))
 }
@@ -122,7 +125,7 @@ func (s *shard) makeRoom(size int) {
 		switch {
 		case sparse && tries < recyclesMax:
 			s.recycle(keepAll)
-		case s.bytes()+blockBytes <= s.capacity || len(s.blocks) == 0:
+		case !s.isFull() || len(s.blocks) == 0:
 			s.blocks = append(s.blocks, make([]byte, 0, blockBytes))
 		case tries < recyclesMax:
 			s.recycle(keepUsed)

@@ -25,7 +25,7 @@ func TestOnlyGetCountsAsAUse(t *testing.T) {
 	for i := range 5 {
 		v.Get(key(i))
 	}
-	want := Stats{Bytes: blockBytes + slotsMin*slotBytes, Records: 3, Hits: 3, Misses: 2}
+	want := Stats{Bytes: blockBytes + slotsMin*slotBytes, Records: 3, Hits: 3, Misses: 2, Full: true}
 	if got := c.Stats(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -95,5 +95,16 @@ func TestGrowingIndexTakesABlock(t *testing.T) {
 	}
 	if s := c.Stats(); s.Bytes != 2*blockBytes+2*slotsMin*slotBytes {
 		t.Errorf("with a capacity of %d bytes: %+v", capacity, s)
+	}
+}
+
+func TestCacheIsFullBeforeItEvicts(t *testing.T) {
+	c := New(8 * blockBytes)
+	v, written := c.NewView(), 0
+	for ; !c.Stats().Full; written++ {
+		write(v, key(written), value("a value"))
+	}
+	if s := c.Stats(); s.Records != int64(written) || s.Bytes < 7*blockBytes {
+		t.Errorf("after %d records, the cache is full with %+v", written, s)
 	}
 }

@@ -55,6 +55,29 @@ func ReadManifest(dir string, durable int64, clean bool) (ids []uint64, end int6
 	return slices.Collect(maps.Keys(manifest.Tables)), end, nil
 }
 
+// Level0AfterReplay returns the number of tables that level 0 has once Badger has flushed the memtable logs in dir.
+func Level0AfterReplay(dir string) (tables int, err error) {
+	mems, _, err := ListFiles(dir)
+	if err != nil || len(mems) == 0 {
+		return 0, err
+	}
+	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	manifest, _, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir).WithLogger(nil))
+	if err != nil {
+		return 0, readError(badger.ManifestFilename, err)
+	}
+	for _, t := range manifest.Tables {
+		if t.Level == 0 {
+			tables++
+		}
+	}
+	return tables + len(mems), nil
+}
+
 // rewritten reports whether the valid part b belongs to a newer MANIFEST than the checkpointed one.
 // Badger rewrites the file to about a tenth of its size when most records concern deleted tables. A
 // rewritten file starts with a record of all tables, synced before the rename, whereas a store's

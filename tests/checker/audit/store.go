@@ -116,7 +116,7 @@ func (s *Store) readAll(r mvcc.Reader) error {
 func (s *Store) owner(key []byte) (id uint32, name string, mine bool, err error) {
 	var n op.Name
 	switch storage.Kind(key[0]) {
-	case storage.KindFormat, storage.KindChange:
+	case storage.KindFormat, storage.KindChange, storage.KindCopy:
 		return 0, "", false, nil
 	case storage.KindName:
 		n, err := storage.ParseName(key)
