@@ -87,7 +87,7 @@ var allSystems = []string{system.Kahuna, system.KahunaLeader, system.Redis, syst
 const partsHelp = `comma-separated parts to run:
 recipes:     locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
 compare:     the systems side by side, at the sizes of --nodes
-stores:      one node of Kahuna and of etcd, with values of 4,000 bytes and with --many-keys
+stores:      Kahuna and etcd with values of 4,000 bytes, with --many-keys, and with scans of three nodes
 pessimistic: BEGIN PESSIMISTIC on one node, with and without contention
 partitions:  3 nodes with one partition and with six, also with transactions that contend across them
 delay:       3 nodes with the delays of --round-trips between them
@@ -122,7 +122,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
 	fs.DurationVar(&o.rest, "rest", 90*time.Second, "time without load in which the large clusters of the part scale spread their replicas")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
-	fs.IntVar(&o.manyKeys, "many-keys", 3_000_000, "number of keys of the large store in the part stores")
+	fs.IntVar(&o.manyKeys, "many-keys", 1_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")

@@ -192,15 +192,25 @@ func (o *options) fleetStages() (stages []stage) {
 	return stages
 }
 
-// storesStages compares one node of Kahuna and of etcd with large values, and then with many keys. The memory budget
-// is fixed, so that the share of cached keys does not depend on the machine.
-func (o *options) storesStages() []stage {
-	store := func(keys, valueBytes int, ids ...string) stage {
-		setup := report.Setup{Nodes: 1, Partitions: 1, Keys: keys, ValueBytes: valueBytes, MemoryBytes: 1 << 30}
-		g := group{report.Stores, setup, o.included(system.Kahuna, system.Baseline, system.Etcd), o.selected(o.clients, ids...)}
-		return stage{rounds: 3, measure: 2 * time.Second, groups: []group{g}}
+// storesStages compares Kahuna with etcd on one node with large values, on one with many keys, and on three nodes with one
+// partition and with six. The memory budgets are fixed, so that the share of cached keys does not depend on the machine.
+func (o *options) storesStages() (stages []stage) {
+	const (
+		fifthOfAMillionCached = 640 << 20
+		cachedKeys            = 100_000
+	)
+	store := func(setup report.Setup, ids ...string) group {
+		setup.ValueBytes, setup.MemoryBytes = cmp.Or(setup.ValueBytes, workload.ValueBytes), cmp.Or(setup.MemoryBytes, 1<<30)
+		return group{report.Stores, setup, o.included(system.Kahuna, system.Baseline, system.Etcd), o.selected(o.clients, ids...)}
 	}
-	return []stage{store(workload.Keys, 4000, workload.IDSet, workload.IDScan), store(o.manyKeys, workload.ValueBytes, workload.IDScan)}
+	add := func(groups ...group) {
+		stages = append(stages, stage{rounds: 3, measure: 2 * time.Second, groups: groups})
+	}
+	add(store(report.Setup{Nodes: 1, Partitions: 1, Keys: workload.Keys, ValueBytes: 4000}, workload.IDSet, workload.IDScan))
+	add(store(report.Setup{Nodes: 1, Partitions: 1, Keys: o.manyKeys, MemoryBytes: fifthOfAMillionCached}, workload.IDScan))
+	add(store(report.Setup{Nodes: 3, Partitions: 1, Keys: min(cachedKeys, o.manyKeys)}, workload.IDScan),
+		store(report.Setup{Nodes: 3, Partitions: 6, Keys: min(cachedKeys, o.manyKeys)}, workload.IDScan))
+	return stages
 }
 
 // pessimisticStages measures pessimistic transactions on one node.

@@ -53,7 +53,9 @@ func TestStages(t *testing.T) {
 				"; 3 nodes, 2 partitions, 10,000 keys, 5 ms round trip: [kahuna] txn-2slots/50"},
 		"--baseline old --parts stores --many-keys 20000": {
 			"3x2s; 1 node, 1 partition, 10,000 keys of 4,000 bytes: [kahuna baseline etcd] set/50 scan/50",
-			"3x2s; 1 node, 1 partition, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50"},
+			"3x2s; 1 node, 1 partition, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50",
+			"3x2s; 3 nodes, 1 partition, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50" +
+				"; 3 nodes, 6 partitions, 20,000 keys of 128 bytes: [kahuna baseline etcd] scan/50"},
 		"--baseline old --parts cloud --systems kahuna,zookeeper --workloads disk-1|zones --seconds 5": {
 			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [kahuna] disk-1/50",
 			"1x5s; 1 node, 1 partition, 10,000 keys of 20,000 bytes: [baseline] disk-1/50",

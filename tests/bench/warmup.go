@@ -84,8 +84,20 @@ func (r *stageRun) warmUp(ctx context.Context, jobs []job) {
 		delete(pending, t.inst)
 		r.rest(ctx)
 		r.say("%s: warming up", t.found.Name)
+		r.awaitCopies(ctx, t.inst, own)
 		t.found.Warmup = r.warmCluster(ctx, warmupRuleOf(system.Program(t.found.Name), r.options.warmup), own)
 		r.say("%s: %s: %.0f", t.found.Name, t.found.Warmup, t.found.Warmup.Speeds)
+	}
+}
+
+// awaitCopies runs a cluster's scans until they make no more point reads, for at most --warmup. A node with more keys than
+// it can cache builds its copies in name order meanwhile, and its rate does not rise before they are complete.
+func (r *stageRun) awaitCopies(ctx context.Context, inst *system.Instance, jobs []job) {
+	i := slices.IndexFunc(jobs, func(j job) bool { return j.cell.Workload.Kind == workload.Scan })
+	for began, more := time.Now(), i >= 0; more && time.Since(began) < r.options.warmup; {
+		before := inst.ListingPointReads(ctx)
+		_, err := jobs[i].speed(ctx, time.Second) // The rounds report an error that lasts.
+		more = err == nil && inst.ListingPointReads(ctx) > before
 	}
 }
 

@@ -160,7 +160,7 @@ func writeStores(b *strings.Builder, reports []*Report) {
 	writeHeader(b, 2, "Store", "Workload", "Kahuna", "etcd", "Ratio", "Kahuna's latency", "etcd's latency")
 	for _, r := range Rows(reports...) {
 		own, peer := r.Cell(system.Kahuna), r.Cell(system.Etcd)
-		row(b, r.Setup.store(), "`"+r.Cells[0].ID+"`", own.rateAndCPU(), peer.rateAndCPU(), rateRatio(own, peer), own.delays(), peer.delays())
+		row(b, r.Setup.String(), "`"+r.Cells[0].ID+"`", own.rateAndCPU(), peer.rateAndCPU(), rateRatio(own, peer), own.delays(), peer.delays())
 	}
 	b.WriteByte('\n')
 }

@@ -121,12 +121,25 @@ func (i *Instance) Logged(ctx context.Context) (sum float64, ok bool) {
 		status, _ := zooKeeperStatus(i.Addrs[0]) // After an error, the status has no zxid.
 		return parseTransactions(status)
 	}
+	return i.sumOverNodes(ctx, loggedCounter)
+}
+
+var pointReadsCounter = regexp.MustCompile(`(?m)^kahuna_listing_point_reads_total (\S+)$`)
+
+// ListingPointReads returns the number of records that Kahuna's listings have read one by one, or 0 if that is unknown.
+func (i *Instance) ListingPointReads(ctx context.Context) float64 {
+	sum, _ := i.sumOverNodes(ctx, pointReadsCounter)
+	return sum
+}
+
+// sumOverNodes adds up a metric of all Kahuna nodes. ok is false for other systems, and if a node does not have it.
+func (i *Instance) sumOverNodes(ctx context.Context, metric *regexp.Regexp) (sum float64, ok bool) {
 	if !i.System.kahuna {
 		return 0, false
 	}
 	for _, addrs := range i.Listen {
 		body, _ := httpGet(ctx, "http://"+addrs[i.System.metrics]+"/metrics") // After an error, the body has no sample.
-		n, ok := sumSamples(loggedCounter, body)
+		n, ok := sumSamples(metric, body)
 		if !ok {
 			return 0, false
 		}
