@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"kahuna/internal/op"
@@ -18,6 +19,8 @@ import (
 // leader starts above it. A read that meets an intent which might commit at or below the timestamp
 // goes to the leader instead. Staleness is measured on this node's monotonic clock, from before the
 // request to the leader.
+//
+// An ordered scan uses the same mechanism, but has the leaders close its own timestamp. It is therefore never stale.
 
 // closed says that the replica is complete up to at once it has applied index.
 type closed struct {
@@ -26,10 +29,13 @@ type closed struct {
 	asOf  time.Duration // monotonic time; at is above all timestamps allocated before it
 }
 
-// CloseAt closes a fresh timestamp on the leader. No write at or below it can follow, and the state
-// at the returned index contains all earlier ones. It returns the same errors as Read.
-func (r *Replica) CloseAt(ctx context.Context, at op.Timestamp) (index uint64, err error) {
-	if err := r.prepareRead(ctx, at, Confirmer{}); err != nil {
+// UnknownTime is the time of a closed timestamp that need not be fresh.
+const UnknownTime time.Duration = math.MinInt64
+
+// CloseAt closes a timestamp that the oracle has allocated, on the leader. No write at or below it can follow,
+// and the state at the returned index contains all earlier ones. It returns the same errors as Read.
+func (r *Replica) CloseAt(ctx context.Context, by Confirmer, at op.Timestamp) (index uint64, err error) {
+	if err := r.prepareRead(ctx, at, by); err != nil {
 		return 0, err
 	}
 	if r.Frozen() {
@@ -46,18 +52,26 @@ func (r *Replica) AdvanceClosed(ctx context.Context, at op.Timestamp, index uint
 			return err
 		}
 	}
-	fresh := &closed{at, index, asOf}
 	for {
-		old := r.closed.Load()
-		if old != nil && old.asOf >= asOf || r.closed.CompareAndSwap(old, fresh) {
+		old, next := r.closed.Load(), &closed{at, index, asOf}
+		if old != nil {
+			next = &closed{max(at, old.at), max(index, old.index), max(asOf, old.asOf)}
+		}
+		if r.closed.CompareAndSwap(old, next) {
 			return nil
 		}
 	}
 }
 
+// HasClosed reports whether the replica has all writes at or below a timestamp, and no more can follow.
+func (r *Replica) HasClosed(at op.Timestamp) bool {
+	c := r.closed.Load()
+	return c != nil && c.at >= at && r.machine.Applied() >= c.index
+}
+
 // ClosedAsOf returns the monotonic time as of which the replica's state is known to be complete.
 func (r *Replica) ClosedAsOf() (asOf time.Duration, known bool) {
-	if c := r.closed.Load(); c != nil {
+	if c := r.closed.Load(); c != nil && c.asOf != UnknownTime {
 		return c.asOf, true
 	}
 	return 0, false

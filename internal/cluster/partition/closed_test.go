@@ -30,7 +30,7 @@ func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 		r.awaitLead(t)
 		write("before")
 		const at = 50 // already allocated by the oracle; this node's next timestamps are older
-		index, err := r.CloseAt(t.Context(), at)
+		index, err := r.CloseAt(t.Context(), Confirmer{}, at)
 		if err != nil || index == 0 || index > r.Machine().Applied() {
 			t.Fatalf("closed at %d: %v", index, err)
 		}
@@ -44,7 +44,7 @@ func TestNothingIsWrittenBelowAClosedTimestamp(t *testing.T) {
 func (w *rig) closeNow(asOf time.Duration) {
 	w.t.Helper()
 	at := w.now()
-	index, err := w.CloseAt(w.t.Context(), at)
+	index, err := w.CloseAt(w.t.Context(), Confirmer{}, at)
 	if err == nil {
 		err = w.AdvanceClosed(w.t.Context(), at, index, asOf)
 	}
@@ -128,6 +128,53 @@ func TestClosedReadsThatGoToTheLeader(t *testing.T) {
 		}
 		if w.servesLocally(1, get) {
 			t.Error("a read during a snapshot is served")
+		}
+	})
+}
+
+func TestClosedScanNeedsItsTimestampAndItsData(t *testing.T) {
+	for name, spoil := range map[string]func(w *rig, at op.Timestamp) op.Timestamp{
+		"":                  func(_ *rig, at op.Timestamp) op.Timestamp { return at },
+		"a later timestamp": func(_ *rig, at op.Timestamp) op.Timestamp { return at + 1 },
+		"a missing entry": func(w *rig, at op.Timestamp) op.Timestamp {
+			w.closed.Store(&closed{at: at, index: w.machine.Applied() + 1})
+			return at
+		},
+		"a snapshot": func(w *rig, at op.Timestamp) op.Timestamp {
+			w.machine.InvalidateReads()
+			return at
+		},
+		"a merge": func(w *rig, at op.Timestamp) op.Timestamp {
+			w.mustWrite(w.t, &op.Freeze{By: 7, Epoch: w.machine.Epoch()})
+			return at
+		},
+		"a split": func(w *rig, at op.Timestamp) op.Timestamp {
+			w.split()
+			return at
+		},
+	} {
+		withRig(t, func(t *testing.T, w *rig) {
+			w.mustWrite(t, setTo("a", "1")[0])
+			w.closeNow(UnknownTime)
+			if _, known := w.ClosedAsOf(); known || w.servesLocally(0, getsOf("a")...) {
+				t.Error("the timestamp of a scan counts as fresh")
+			}
+			at := spoil(w, w.closed.Load().at)
+			res, ok := ScanClosed(t.Context(), at, scanByName(), []Part{{Replica: w.Replica}})
+			if ok != (name == "") || ok && len(res.Items) != 1 {
+				t.Errorf("with %q, the scan has returned %+v, %v", name, res, ok)
+			}
+		})
+	}
+}
+
+// A scan at an old timestamp must not take back what replica reads have seen.
+func TestClosedTimestampNeverFalls(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.closeNow(10)
+		before := *w.closed.Load()
+		if err := w.AdvanceClosed(t.Context(), 1, 0, UnknownTime); err != nil || *w.closed.Load() != before {
+			t.Errorf("%+v became %+v: %v", before, *w.closed.Load(), err)
 		}
 	})
 }

@@ -37,7 +37,7 @@ func TestFrozenLeader(t *testing.T) {
 		if _, err := r.Submit(setTo("a", "1")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a write: %v", err)
 		}
-		if index, err := r.CloseAt(t.Context(), 1000); !errors.Is(err, ErrNotLeader) {
+		if index, err := r.CloseAt(t.Context(), Confirmer{}, 1000); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("a timestamp was closed at %d, %v", index, err)
 		}
 		if err := r.Configure(t.Context(), func() error { t.Error("its members are changed"); return nil }); !errors.Is(err, ErrFrozen) {

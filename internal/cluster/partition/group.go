@@ -15,6 +15,8 @@ type Group interface {
 	ReadIndex(ctx context.Context) error
 	ReadIndexWith(ctx context.Context, voter string, voterTerm uint64) error
 	WaitApplied(ctx context.Context, index uint64) error
+	CommitFor(follower string) (raftgroup.Commit, error)
+	LearnCommit(ctx context.Context, leader string, c raftgroup.Commit) error
 	CommittedTerm(ctx context.Context) (uint64, error)
 	CommittedMembers(ctx context.Context) ([]raftgroup.Peer, error)
 	QuorumWith(voter string) (term uint64, quorum bool, err error)

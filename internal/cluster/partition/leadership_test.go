@@ -26,7 +26,7 @@ var readsAtTimestamp = map[string]func(ctx context.Context, r *Replica, at op.Ti
 		return err
 	},
 	"CloseAt": func(ctx context.Context, r *Replica, at op.Timestamp) error {
-		_, err := r.CloseAt(ctx, at)
+		_, err := r.CloseAt(ctx, Confirmer{}, at)
 		return err
 	},
 	"ScanPartitions": func(ctx context.Context, r *Replica, at op.Timestamp) error {

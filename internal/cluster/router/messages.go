@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
+	"kahuna/raftgroup"
 )
 
 var (
@@ -29,6 +30,8 @@ var (
 
 	// Late copy: it carries no timestamp. The leader closes a fresh one, as for any read.
 	closeMethod = rpc.NewMethod[closeRequest, closeResponse](rpc.CloseTimestamp)
+	// Late copy: see readMethod. Nodes send it from cluster version 9.
+	closeAtMethod = rpc.NewMethod[closeAtRequest, closeAtResponse](rpc.CloseAt)
 )
 
 // writeRequest carries write batches for one partition.
@@ -112,6 +115,26 @@ type closeResponse struct {
 	// indexes holds, for each partition of the request, 1 + the log index that a replica must have
 	// applied, or 0 if the timestamp was not closed.
 	indexes []uint64 `codec:"rest"`
+}
+
+// closeAtRequest lists the partitions in which the leader should close a timestamp that the oracle has allocated.
+type closeAtRequest struct {
+	at         op.Timestamp
+	follower   string
+	confirmer  partition.Confirmer
+	partitions []uint32 `codec:"rest"`
+}
+
+func (m *closeAtRequest) Valid() bool { return m.at != mvcc.Latest && len(m.partitions) <= closeMax }
+
+// closeAtResponse has an item for each partition of the request.
+type closeAtResponse = codec.Sequence[closedIndex]
+
+// closedIndex says how far a replica must apply the log to have all writes up to a closed timestamp. It is zero if the
+// timestamp was not closed. Nodes exchange it in the order of its fields.
+type closedIndex struct {
+	Applied uint64
+	Commit  raftgroup.Commit
 }
 
 func readOnly(ops []op.Op) bool {

@@ -12,6 +12,7 @@ import (
 	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
 )
 
 // checkMessage checks that m encodes to the concatenation of want, and decodes back to itself.
@@ -44,6 +45,8 @@ func TestMessageEncoding(t *testing.T) {
 	checkMessage(t, forUser[scanRequest]{"u", scanRequest{5, []op.Op{scan}, []scanmerge.Part{{Partition: 7}}}}, []byte{1, 'u', 5},
 		fsm.AppendBatch(nil, fsm.RequestBatch{scan}), []byte{7}, op.AppendPosition(nil, op.Position{}), op.AppendPosition(nil, op.Position{}))
 	checkMessage(t, scanResponse{})
+	checkMessage(t, closeAtRequest{at: 5, follower: "f", partitions: []uint32{7, 8}}, []byte{5, 1, 'f', 0, 0, 7, 8})
+	checkMessage(t, closeAtResponse{Items: []closedIndex{{Applied: 4, Commit: raftgroup.Commit{Term: 2, Index: 6}}}}, []byte{4, 2, 6})
 	checkMessage(t, closeRequest{[]uint32{7, 8}}, []byte{7, 8})
 	checkMessage(t, closeResponse{5, []uint64{0, 4}}, []byte{5, 0, 4})
 }

@@ -10,8 +10,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
@@ -159,11 +161,20 @@ func TestFlushFailsWithAPartition(t *testing.T) {
 	})
 }
 
-// An ordered scan over partitions that three nodes lead calls each node once per page.
+// An ordered scan over partitions that three nodes lead calls each node once per page. From version 9, it reads the local
+// replicas, and needs no call for further pages.
 func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 	longtest.SkipIfShort(t)
 	const partitions = 24
-	clustertest.Run(t, 3, partitions, func(t *testing.T, c *clustertest.Cluster) {
+	testOrderedScanCalls(t, op.V8, partitions, rpc.ScanForUser, partitions/2)
+	testOrderedScanCalls(t, op.V9, partitions, rpc.CloseAt, 0)
+}
+
+func testOrderedScanCalls(t *testing.T, version op.ClusterVersion, partitions int, call rpc.Kind, laterCallsMax int) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartAt(t, dir, 3, partitions, version)
+		defer c.Close()
 		rng := rand.New(rand.NewPCG(1, 6))
 		model := fillKeys(t, c.Nodes[0], rng)
 		for began := time.Now(); ; time.Sleep(time.Second) {
@@ -187,11 +198,13 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var reads atomic.Int64
+			var reads, others atomic.Int64
 			c.Net.SetTap(func(r simnet.Request) bool {
 				switch rpc.Kind(r.Body[0]) {
-				case rpc.Read, rpc.ReadForUser, rpc.ReadSnapshots, rpc.ScanForUser:
+				case call:
 					reads.Add(1)
+				case rpc.Read, rpc.ReadForUser, rpc.ReadSnapshots, rpc.ScanForUser, rpc.CloseAt:
+					others.Add(1)
 				}
 				return false
 			})
@@ -202,8 +215,8 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 				}
 			}
 			scan()
-			if got := reads.Load(); got != 2 {
-				t.Errorf("node %d sent %d reads, want one to each other node", i, got)
+			if got := reads.Load(); got != 2 || others.Load() > 0 {
+				t.Errorf("node %d sent %d calls and %d other reads, want one call to each other node", i, got, others.Load())
 			}
 			fewest := math.MaxInt // Heartbeats may add calls.
 			for range 25 {
@@ -211,7 +224,7 @@ func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 				scan()
 				fewest = min(fewest, c.Net.Counters().Calls-before)
 			}
-			if fewest > partitions/2 {
+			if fewest > laterCallsMax {
 				t.Errorf("node %d: %d messages", i, fewest)
 			}
 		}

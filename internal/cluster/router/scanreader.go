@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"slices"
 
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
@@ -26,8 +27,45 @@ func (sr *scanReader) Scan(ctx context.Context, s *op.Scan) op.Outcome {
 	return sr.r.runPart(ctx, sr.at, s, sr.how)
 }
 
+func (sr *scanReader) ScanLocally(ctx context.Context, s *op.Scan) *op.Result {
+	parts := sr.followedParts(s)
+	if parts == nil {
+		return nil
+	}
+	if slices.ContainsFunc(parts, func(p partition.Part) bool { return !p.Replica.HasClosed(sr.at) }) {
+		sr.r.closer.close(ctx, sr.at)
+	}
+	return takeTurns(ctx, func() (op.Result, bool) { return partition.ScanClosed(ctx, sr.at, s, parts) })
+}
+
+// followedParts returns the parts of a scan if this node has a replica of each, and needs another node for some.
+// Otherwise it returns nil.
+func (sr *scanReader) followedParts(s *op.Scan) (parts []partition.Part) {
+	if !sr.usesNameIndex(s) || sr.r.Version().Get() < op.V9 {
+		return nil
+	}
+	follows := false
+	for _, p := range sr.r.State().Parts(s.From, s.To) {
+		replica := sr.r.replica(p.ID)
+		if replica == nil {
+			return nil
+		}
+		follows = follows || !replica.Leads()
+		parts = append(parts, partition.Part{Replica: replica, From: p.From, To: p.To})
+	}
+	if !follows || len(parts) > closeMax {
+		return nil
+	}
+	return parts
+}
+
+// usesNameIndex reports whether one pass over a node's name index can serve several partitions of a scan.
+func (sr *scanReader) usesNameIndex(s *op.Scan) bool {
+	return sr.at != mvcc.Latest && storage.NameIndexed(s.Space)
+}
+
 func (sr *scanReader) PartsByLeader(s *op.Scan) map[string][]scanmerge.Part {
-	if sr.at == mvcc.Latest || !storage.NameIndexed(s.Space) {
+	if !sr.usesNameIndex(s) {
 		return nil
 	}
 	byNode := map[string][]scanmerge.Part{}
@@ -39,32 +77,41 @@ func (sr *scanReader) PartsByLeader(s *op.Scan) map[string][]scanmerge.Part {
 }
 
 func (sr *scanReader) ScanTogether(ctx context.Context, node string, s *op.Scan, parts []scanmerge.Part) *op.Result {
-	resp, err := sr.r.scanPartitions(ctx, node, scanRequest{sr.at, []op.Op{s}, parts})
-	if err != nil || len(resp.Items) != 1 {
-		return nil
-	}
-	return &resp.Items[0]
+	req := scanRequest{sr.at, []op.Op{s}, parts}
+	return takeTurns(ctx, func() (op.Result, bool) {
+		resp, err := sr.r.scanPartitions(ctx, node, req)
+		if err != nil || len(resp.Items) != 1 {
+			return op.Result{}, false
+		}
+		return resp.Items[0], true
+	})
 }
 
-// scanPartitions scans partitions that one node leads. The response is empty if the node cannot.
-func (r *Router) scanPartitions(ctx context.Context, node string, req scanRequest) (resp scanResponse, err error) {
+// takeTurns repeats a scan until it has had its turn at a CPU gate. It returns nil if the scan fails or the client has gone.
+func takeTurns(ctx context.Context, scan func() (res op.Result, ok bool)) *op.Result {
 	client := cpugate.ClientOf(ctx)
 	for client.Check() == nil {
 		before := noteTimeLeft(ctx)
-		if node == r.self {
-			resp, err = r.scanAtGate(ctx, req)
-		} else {
-			resp, err = scanForUserMethod.Call(ctx, r.endpoint, node, forUser[scanRequest]{client.User(), req})
-		}
-		if err != nil || len(resp.Items) != 1 {
-			return resp, err
+		res, ok := scan()
+		if !ok {
+			return nil
 		}
 		before.restore()
-		if resp.Items[0].Status != op.Again {
-			return resp, nil
+		if res.Status != op.Again {
+			return &res
 		}
 	}
-	return scanResponse{}, cpugate.ErrGone
+	return nil
+}
+
+// scanPartitions scans partitions that one node leads. The response is empty if the node cannot.
+func (r *Router) scanPartitions(ctx context.Context, node string, req scanRequest) (scanResponse, error) {
+	if node == r.self {
+		return r.scanAtGate(ctx, req)
+	}
+	ctx, stop := r.leaders.whileLeader(ctx, req.parts[0].Partition, node)
+	defer stop()
+	return scanForUserMethod.Call(ctx, r.endpoint, node, forUser[scanRequest]{cpugate.ClientOf(ctx).User(), req})
 }
 
 // scanAtGate scans partitions that this node leads. The status is op.Again if the scan has had no turn.

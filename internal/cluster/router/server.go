@@ -18,6 +18,7 @@ func (s server) register() {
 	turnMethod.Handle(s.endpoint, s.read)
 	readSnapshotsMethod.Handle(s.endpoint, s.readSnapshots)
 	closeMethod.Handle(s.endpoint, s.closeTimestamp)
+	closeAtMethod.Handle(s.endpoint, s.closeAt)
 }
 
 func (s server) write(ctx context.Context, req writeRequest) (rpc.Raw, error) {
@@ -95,17 +96,35 @@ func (s server) closeTimestamp(ctx context.Context, req closeRequest) (closeResp
 	if err != nil {
 		return closeResponse{}, rpc.Refuse(err)
 	}
+	closed, err := s.closeAt(ctx, closeAtRequest{at: at, partitions: req.partitions})
 	indexes := make([]uint64, len(req.partitions))
-	var wg sync.WaitGroup
-	for i, id := range req.partitions {
-		if r := s.replica(id); r != nil && r.Leads() {
-			wg.Go(func() {
-				if index, err := r.CloseAt(ctx, at); err == nil {
-					indexes[i] = index + 1
-				}
-			})
+	for i, c := range closed.Items {
+		if c != (closedIndex{}) {
+			indexes[i] = c.Applied + 1
 		}
 	}
+	return closeResponse{at, indexes}, err
+}
+
+// closeAt closes a timestamp in those of the partitions that this node leads.
+func (s server) closeAt(ctx context.Context, req closeAtRequest) (closeAtResponse, error) {
+	closed := make([]closedIndex, len(req.partitions))
+	var wg sync.WaitGroup // The checks of the leaderships share messages.
+	for i, id := range req.partitions {
+		r := s.replica(id)
+		if r == nil || !r.Leads() {
+			continue
+		}
+		wg.Go(func() {
+			applied, err := r.CloseAt(ctx, req.confirmer, req.at)
+			if err != nil {
+				return
+			}
+			if commit, err := r.Group().CommitFor(req.follower); err == nil {
+				closed[i] = closedIndex{Applied: applied, Commit: commit}
+			}
+		})
+	}
 	wg.Wait()
-	return closeResponse{at, indexes}, nil
+	return closeAtResponse{Items: closed}, nil
 }

@@ -26,6 +26,7 @@ const (
 	WatchPoll        Kind = 0x2f // Wait until a watched prefix changes (watch).
 	ReadForUser      Kind = 0x32 // Read, in the turn of a user at the CPU gate (router).
 	ScanForUser      Kind = 0x33 // Scan several partitions that the node leads, in the turn of a user (router).
+	CloseAt          Kind = 0x34 // Close the timestamp of a follower's scans (router).
 	TxnStatus        Kind = 0x31 // Return the status of an interactive transaction (coord).
 	Write            Kind = 0x3d // Propose forwarded writes at the leader (router).
 	UpgradeRoster    Kind = 0x3c // List the members for which a node of an old cluster waits (upgrade).

@@ -66,6 +66,13 @@ func (r *replica) WaitApplied(ctx context.Context, index uint64) error {
 	return r.until(ctx, func() bool { return r.next > index })
 }
 
+// CommitFor returns no entry, because the followers of this log need no message to learn of a commit.
+func (r *replica) CommitFor(string) (raftgroup.Commit, error) {
+	return raftgroup.Commit{Term: r.KnownTerm()}, nil
+}
+
+func (r *replica) LearnCommit(context.Context, string, raftgroup.Commit) error { return nil }
+
 func (r *replica) ProposalSpacing() time.Duration { return 0 }
 
 func (r *replica) CommittedTerm(context.Context) (uint64, error) {

@@ -53,7 +53,7 @@ func (p *byKey) round(ctx context.Context) (covered []byte, failed op.Outcome) {
 			s.End = append(bytes.Clone(covered), 0) // The smallest key after covered.
 		}
 	}
-	for _, left := range p.scanByNode(ctx, &s, take) {
+	for _, left := range p.scanTogether(ctx, &s, take) {
 		failed = p.r.ForEachPart(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
 			s.Limit = uint32(p.share(slotCount(from, to)))
@@ -73,9 +73,16 @@ func (p *byKey) round(ctx context.Context) (covered []byte, failed op.Outcome) {
 	return covered, failed
 }
 
-// scanByNode scans the partitions of the range node by node and passes each result to take. It returns the ranges
-// that must be scanned partition by partition. With 16 partitions, that takes about eight times the CPU time.
-func (p *byKey) scanByNode(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []Part) {
+// scanTogether scans the partitions of the range on this node, or else node by node, and passes each result to take. It returns
+// the ranges that must be scanned partition by partition. With 16 partitions, that takes about eight times the CPU time.
+func (p *byKey) scanTogether(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []Part) {
+	if slots := slotCount(p.o.From, p.o.To); slots > fsm.FewSlots {
+		s.Limit = uint32(p.share(slots))
+		if res := p.r.ScanLocally(ctx, s); res != nil {
+			take(res)
+			return nil
+		}
+	}
 	byNode := p.r.PartsByLeader(&p.o)
 	if byNode == nil {
 		return []Part{{From: p.o.From, To: p.o.To}}

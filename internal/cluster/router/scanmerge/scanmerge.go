@@ -20,6 +20,9 @@ type Reader interface {
 	ForEachPart(ctx context.Context, from, to op.Position, fn func(from, to op.Position) (out op.Outcome, more bool)) op.Outcome
 	// Scan runs a scan whose range lies in one partition.
 	Scan(ctx context.Context, s *op.Scan) op.Outcome
+	// ScanLocally scans the whole range in one pass over this node's replicas. It returns nil if anything prevents that,
+	// such as a missing replica or an intent.
+	ScanLocally(ctx context.Context, s *op.Scan) *op.Result
 	// PartsByLeader returns the parts of a scan in key order by the node that leads them, which is "" if none is
 	// known. It returns nil if ScanTogether cannot serve the scan.
 	PartsByLeader(s *op.Scan) map[string][]Part

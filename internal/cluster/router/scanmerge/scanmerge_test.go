@@ -14,6 +14,7 @@ import (
 type partitions struct {
 	keys    [3][]string // Sorted.
 	failing int         // The number of a partition whose scans fail, or 0.
+	local   bool        // Whether the reader's node has all replicas.
 	calls   int
 }
 
@@ -44,6 +45,14 @@ func (r *partitions) Scan(_ context.Context, s *op.Scan) op.Outcome {
 		return op.Outcome{Err: errDown}
 	}
 	return op.Outcome{Result: r.page(s, r.keys[i])}
+}
+
+func (r *partitions) ScanLocally(_ context.Context, s *op.Scan) *op.Result {
+	if !r.local {
+		return nil
+	}
+	res := r.page(s, slices.Sorted(slices.Values(slices.Concat(r.keys[:]...))))
+	return &res
 }
 
 func (r *partitions) PartsByLeader(*op.Scan) map[string][]Part {
@@ -114,6 +123,15 @@ func TestEvenKeysTakeOneCallForEachNode(t *testing.T) {
 	r, _ := spread(func(i int) int { return i % 3 })
 	if out := Page(t.Context(), r, &op.Scan{ByName: true, Limit: 100}); len(out.Items) != 100 || r.calls != 2 {
 		t.Errorf("%d keys took %d calls", len(out.Items), r.calls)
+	}
+}
+
+func TestLocalReplicasTakeOnePass(t *testing.T) {
+	r, all := spread(func(i int) int { return 2 - i/100 })
+	r.local = true
+	out := Page(t.Context(), r, &op.Scan{ByName: true, Limit: 100})
+	if len(out.Items) != 100 || string(out.Next.Name) != all[99] || r.calls != 1 {
+		t.Errorf("%d keys up to %q took %d calls", len(out.Items), out.Next.Name, r.calls)
 	}
 }
 
