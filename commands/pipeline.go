@@ -197,7 +197,9 @@ func (s *Session) runNext(x *execution) {
 		stopBytes = 0 // sending could put an invalidation before the reply that it invalidates
 	}
 	out, asSteps := s.runFirst(s.Memory.Context(x.ctx, stopBytes), b.ops[b.ran:])
-	if last := len(out) - 1; last >= 0 && !asSteps && errors.Is(out[last].Err, router.ErrParted) && b.replaceParted(b.ran+last) {
+	last := len(out) - 1
+	parted := last >= 0 && !asSteps && errors.Is(out[last].Err, router.ErrParted)
+	if parted && b.replaceParted(b.ran+last) {
 		out = out[:last]
 		if last == 0 {
 			return // The next call runs the transaction.

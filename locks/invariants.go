@@ -82,7 +82,10 @@ func holdsAmong(records map[string]mvcc.Record) (s State, holds map[string]Hold)
 		holds[string(h.Owner)] = h
 	}
 	for owner, rec := range records {
-		if h, err := decodeHolder(rec); owner != "" && !rec.Deleted && err == nil && h.list == s.list.id {
+		if owner == "" || rec.Deleted {
+			continue
+		}
+		if h, err := decodeHolder(rec); err == nil && h.list == s.list.id {
 			holds[owner] = h.Hold
 		}
 	}

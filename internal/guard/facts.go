@@ -8,7 +8,7 @@ import (
 	"kahuna/internal/op"
 )
 
-// generationMax is the number of facts in each of the two generations of Facts, which take about 9 MiB together.
+// generationMax is the number of facts in each of the two generations of Facts, which take 8 MiB together.
 const generationMax = 1 << 15
 
 // Facts is a node's cache of preconditions that were true at some timestamp. A fact is about the past, so it never

@@ -35,7 +35,8 @@ func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error
 		return false, nil
 	}
 	taken := record.Found && !o.Shared && o.Permits <= 1
-	return len(queue.Sub) > 0 || queue.PendingGrants() > 0 || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
+	queued := len(queue.Sub) > 0 || queue.PendingGrants() > 0
+	return queued || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
 }
 
 // Released reports whether a release finds no hold, and has then raised its barrier. It writes no intent, so the

@@ -26,7 +26,9 @@ func (a *applier) passGuard() op.Result {
 // An assertion also gets the remaining time of its hold. The result of a Prepare is no fact, because its transaction may
 // abort. A single partition has no use for facts.
 func (a *applier) markFact(v leaseView, o op.Op, res *op.Result) error {
-	if !res.Done || a.next.Version < op.V9 || a.cause.Kind() == op.KindPrepare || a.next.Whole() {
+	guardsApply := a.next.Version >= op.V9 && !a.next.Whole()
+	tookEffect := res.Done && a.cause.Kind() != op.KindPrepare
+	if !guardsApply || !tookEffect {
 		return nil
 	}
 	switch o := o.(type) {

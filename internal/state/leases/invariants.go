@@ -37,5 +37,7 @@ func Disturbs(r *mvcc.Rewrite) bool {
 	}
 	was, _ := op.DecodeLease(r.Old.Value) // The operation reports damage.
 	is, _ := op.DecodeLease(r.New.Value)
-	return was.Sealed != is.Sealed || was.Binding != is.Binding || string(was.User) != string(is.User) || was.Waited && !is.Waited
+	rebound := was.Binding != is.Binding || string(was.User) != string(is.User)
+	lostWaiters := was.Waited && !is.Waited
+	return was.Sealed != is.Sealed || rebound || lostWaiters
 }
