@@ -120,7 +120,8 @@ func (c *Collector) advanceCopies(ctx context.Context) error {
 			return err
 		}
 		if !copies.InPass() {
-			return c.endCopyPass()
+			c.endCopyPass(ctx)
+			return nil
 		}
 		if !clock.Pause(ctx, max(indexPause, passPauseFactor*time.Since(began))) {
 			return nil
@@ -130,14 +131,13 @@ func (c *Collector) advanceCopies(ctx context.Context) error {
 	return nil
 }
 
-// endCopyPass logs the end of a pass, and counts dropped copies toward the next forced compaction.
-func (c *Collector) endCopyPass() error {
-	sizes, err := c.deps.Store.TableSizes()
+// endCopyPass logs the end of a pass, and frees the disk space of dropped copies.
+func (c *Collector) endCopyPass(ctx context.Context) {
 	if c.deps.Store.Copies().State() == storage.CopiesComplete {
 		c.deps.Logger.Info().Msg("the copies of the keys in name order are complete")
-		return err
+		return
 	}
 	c.deps.Logger.Info().Msg("dropped the copies of the keys in name order")
-	c.cleared.Add(sizes.Copies)
-	return err
+	for !c.deps.Store.ForceCompaction() && clock.Pause(ctx, copiesInterval) {
+	}
 }

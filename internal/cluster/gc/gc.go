@@ -89,7 +89,7 @@ type Collector struct {
 	limit     historyLimit
 
 	collected atomic.Uint64 // Versions removed by this node's proposals.
-	cleared   atomic.Int64  // Bytes of destroyed replicas, trimmed change index rows and dropped copies.
+	cleared   atomic.Int64  // Bytes of destroyed replicas and of trimmed change index rows.
 
 	truncateNow chan struct{} // Starts a round of truncateLogs early.
 

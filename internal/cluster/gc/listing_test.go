@@ -62,5 +62,9 @@ func TestNodeKeepsCopiesWhileListingsNeedThemAndTheDiskHasRoom(t *testing.T) {
 		if left := storetest.Pairs(t, n.Store(), storage.KindCopy); len(left) > 0 || n.GC().Disk().Low() {
 			t.Errorf("with little room, %d copies remain in state %d", len(left), copies.State())
 		}
+		// The store is so small that only a forced compaction writes tables.
+		if sizes, err := n.Store().TableSizes(); err != nil || sizes.KeyRecords == 0 || sizes.Copies > 0 {
+			t.Errorf("after the copies were dropped, the tables have %+v: %v", sizes, err)
+		}
 	})
 }
