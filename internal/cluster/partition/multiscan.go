@@ -39,13 +39,11 @@ func ScanPartitions(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Pa
 }
 
 // ScanClosed is ScanPartitions for replicas in any role. ok is false unless each of them has closed the timestamp.
+// Like all scans, it refuses a frozen replica, whose history the left neighbour may have taken over and collected.
 func ScanClosed(ctx context.Context, at op.Timestamp, o *op.Scan, parts []Part) (res op.Result, ok bool) {
 	before := versionsOf(parts)
 	for _, p := range parts {
-		_, whole := p.Replica.machine.Stable()
-		// The left neighbour may have subsumed a frozen replica, and collected its history.
-		ownsData := p.Replica.machine.Initialized() && !p.Replica.Frozen()
-		if !whole || !ownsData || !p.Replica.HasClosed(at) {
+		if _, whole := p.Replica.machine.Stable(); !whole || !p.Replica.HasClosed(at) {
 			return res, false
 		}
 	}

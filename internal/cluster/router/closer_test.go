@@ -1,14 +1,21 @@
 package router_test
 
 import (
+	"context"
 	"fmt"
+	"slices"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/testutil/disktest"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -130,4 +137,102 @@ func TestOnlyLeadersListBeforeVersion9(t *testing.T) {
 			t.Error("a follower has served a listing")
 		}
 	})
+}
+
+// checkSequence checks a listing of keys to which one writer assigns 0, 1, 2 and so on in turn. It must show the state after
+// some number of writes, which is at least acked.
+func checkSequence(values []int, acked int) error {
+	last := slices.Max(values)
+	for i, v := range values {
+		if v%listedKeys != i || v <= last-listedKeys {
+			return fmt.Errorf("%v is no state of the keys", values)
+		}
+	}
+	if last < acked {
+		return fmt.Errorf("%v lacks the write of %d", values, acked)
+	}
+	return nil
+}
+
+func TestStaleAndMixedListingsAreFound(t *testing.T) {
+	values := make([]int, listedKeys)
+	for i := range values {
+		values[i] = i
+	}
+	good, stale := checkSequence(values, listedKeys-1), checkSequence(values, listedKeys)
+	values[1] += listedKeys
+	if mixed := checkSequence(values, 0); good != nil || stale == nil || mixed == nil {
+		t.Errorf("got %v, %v and %v", good, stale, mixed)
+	}
+}
+
+func TestListingsAreLinearizableThroughFaults(t *testing.T) {
+	longtest.SkipIfShort(t)
+	clustertest.Run(t, 3, 4, func(t *testing.T, c *clustertest.Cluster) {
+		ctx, stop := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer stop()
+		var acked, listed atomic.Int64
+		// A late copy of a failed write must not follow a later write, so each has the previous value as its condition.
+		write := func(n int) {
+			o := &op.Set{Key: fmt.Appendf(nil, "k%02d", n%listedKeys), Value: fmt.Append(nil, n), Cond: op.IfRev, CondRev: uint64(n / listedKeys)}
+			for i := n; ctx.Err() == nil; i++ {
+				if c.Nodes[i%3].Router().Do(ctx, []op.Op{o})[0].Succeeded() {
+					acked.Store(int64(n))
+					return
+				}
+			}
+		}
+		for n := range listedKeys {
+			write(n)
+		}
+		clients.Go(func() {
+			for n := listedKeys; clock.Pause(ctx, 30*time.Millisecond); n++ {
+				write(n)
+			}
+		})
+		for _, n := range c.Nodes {
+			clients.Go(func() {
+				for clock.Pause(ctx, 17*time.Millisecond) {
+					least := acked.Load()
+					values := listNumbers(ctx, n.Router())
+					if values == nil {
+						continue
+					}
+					if err := checkSequence(values, int(least)); err != nil || len(values) != listedKeys {
+						t.Errorf("a listing of %d keys: %v", len(values), err)
+						return
+					}
+					listed.Add(1)
+				}
+			})
+		}
+		for node := range 3 {
+			time.Sleep(2 * time.Second)
+			c.Net.Isolate(c.PeerAddress(node))
+			time.Sleep(4 * time.Second)
+			c.Net.Heal()
+			c.WaitPlaced()
+			child := c.Split(node, 1, nil)
+			time.Sleep(2 * time.Second)
+			c.Merge(node, 1, child)
+		}
+		if local := followerReads(c, 0); acked.Load() < 300 || listed.Load() < 1000 || local < 300 {
+			t.Errorf("the run had %d writes and %d listings, and one node has read its followers %d times", acked.Load(), listed.Load(), local)
+		}
+	})
+}
+
+// listNumbers returns the values of all keys, or nil if the cluster is unavailable.
+func listNumbers(ctx context.Context, r *router.Router) (values []int) {
+	at, err := r.Now(ctx, 1)
+	if err != nil {
+		return nil
+	}
+	for _, it := range r.ReadAt(ctx, at, []op.Op{&op.Scan{Space: op.SpaceKey, ByName: true, Limit: 100, Values: true}}, true)[0].Items {
+		n, _ := strconv.Atoi(string(it.Value)) // The check rejects the 0 of a malformed value.
+		values = append(values, n)
+	}
+	return values
 }
