@@ -82,8 +82,8 @@ func TestStages(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old"); len(got) != 18 {
-		t.Errorf("the default parts have %d stages, want 18: %q", len(got), got)
+	if got := describeStages(t, "--baseline old"); len(got) != 19 {
+		t.Errorf("the default parts have %d stages, want 19: %q", len(got), got)
 	}
 }
 

@@ -151,6 +151,10 @@ func (r *replica) Status() raftgroup.Status {
 	switch {
 	case r.believes != 0:
 		s.LeaderID, s.Term = r.node, r.believes
+		s.Stored = map[string]uint64{}
+		for _, p := range l.members {
+			s.Stored[p.ID] = l.last() // All members share the log.
+		}
 	case l.leader != nil && !r.l.isCut(r.node):
 		s.LeaderID = l.leader.node
 	}
