@@ -73,16 +73,13 @@ func (p *Pool) probeIdle(ctx context.Context, c *Client) error {
 }
 
 // get returns a Client for the address with an index, or for the current address.
-func (p *Pool) get(addr int) *Client { return p.borrow(addr, false) }
-
-// borrow is get, but returns a Client without a connection if fresh is set.
-func (p *Pool) borrow(addr int, fresh bool) *Client {
+func (p *Pool) get(addr int) *Client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if addr == currentAddr {
 		addr = p.next
 	}
-	if last := len(p.idle[addr]) - 1; last >= 0 && !fresh {
+	if last := len(p.idle[addr]) - 1; last >= 0 {
 		c := p.idle[addr][last]
 		p.idle[addr] = p.idle[addr][:last]
 		return c

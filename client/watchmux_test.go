@@ -17,12 +17,11 @@ import (
 
 // feedServers are the servers a and b, whose KWATCH and KCHANGES commands the test answers.
 type feedServers struct {
-	t        *testing.T
-	pool     *Pool
-	calls    chan feedCall
-	dials    atomic.Int64
-	down     atomic.Bool
-	pingTime atomic.Int64 // the delay of the reply to PING
+	t     *testing.T
+	pool  *Pool
+	calls chan feedCall
+	dials atomic.Int64
+	down  atomic.Bool
 }
 
 // feedCall is a command, preceded by the name of its server.
@@ -47,7 +46,6 @@ func withFeedServers(t *testing.T, test func(f *feedServers)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &feedServers{t: t, calls: make(chan feedCall, 1000)}
 		f.pool = NewPool(Options{Addrs: []string{"a", "b"}, Dial: f.dial})
-		defer func() { time.Sleep(time.Duration(f.pingTime.Load())) }() // for the servers to end
 		defer f.pool.Close()
 		test(f)
 	})
@@ -68,9 +66,6 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			}
 			if len(args) == 3 && args[1] == "READ" && args[2] == millis(nextSlice()) {
 				args[2] = "slice"
-			}
-			if args[0] == "PING" {
-				time.Sleep(time.Duration(f.pingTime.Load()))
 			}
 			if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
@@ -167,214 +162,15 @@ func TestWatchesLeaveASilentConnection(t *testing.T) {
 	})
 }
 
-// joinInSilence starts the watches x and y, and waits until y's backup is due. It returns y and the blocked READ.
-func (f *feedServers) joinInSilence() (<-chan error, feedCall) {
-	_, read := f.first()
-	y := f.watch(f.t.Context(), "y", 10)
-	f.want("a KWATCH ADD 2 y SINCE 10")
-	f.want("a KWATCH READ slice")
-	time.Sleep(joinTime)
-	return y, read
-}
-
-func TestNewWatchPollsWhileTheConnectionIsSilent(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		y, read := f.joinInSilence()
-		f.want("a KCHANGES y SINCE 10").reply("*2\r\n:20\r\n%s", oneChange)
-		f.want("a KWATCH CANCEL 2")
-		f.want("a KWATCH READ slice")
-		if err := <-y; err != nil {
-			f.t.Fatal(err)
-		}
-		synctest.Wait()
-		calls := map[string]feedCall{}
-		for len(f.calls) > 0 {
-			c := <-f.calls
-			calls[c.line] = c
-		}
-		poll, ok := calls["a KCHANGES y SINCE 20 BLOCK 3000"]
-		if !ok {
-			f.t.Fatalf("got the commands %v, want a poll", calls)
-		}
-		read.reply("*0")
-		poll.reply("*2\r\n:30\r\n%s", noChange)
-		for len(f.calls) > 0 {
-			if c := <-f.calls; !strings.Contains(c.line, "KWATCH") {
-				f.t.Errorf("got %q after the connection has replied", c.line)
-			}
-		}
-	})
-}
-
-// untilPoll returns the time until the next KCHANGES, in units of 10 ms. It gives up after a minute.
-func (f *feedServers) untilPoll() time.Duration {
-	began := time.Now()
-	for time.Since(began) < time.Minute && !strings.Contains((<-f.calls).line, "KCHANGES") {
-	}
-	return time.Since(began).Truncate(10 * time.Millisecond)
-}
-
-func TestSlowLinkCausesNoBackup(t *testing.T) {
-	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1900 * time.Millisecond} {
-		withFeedServers(t, func(f *feedServers) {
-			f.first()
-			f.pingTime.Store(int64(roundTrip))
-			for tag := 2; tag <= 4; tag++ { // The PING for one watch ends while the next one waits.
-				f.watch(f.t.Context(), "y", 10)
-				time.Sleep(roundTrip)
-				f.interrupt(fmt.Sprintf("a KWATCH ADD %d y SINCE 10", tag), ":10")
-			}
-			f.want("")
-			if dials := f.dials.Load(); dials > 3 {
-				f.t.Errorf("the pool has opened %d connections at a round trip of %v, want one PING at a time", dials, roundTrip)
-			}
-		})
-	}
-}
-
-func TestWatchesThatBeginTogetherGetABackupUnlessOpenHasChecked(t *testing.T) {
-	for _, c := range []struct {
-		watches      int
-		opened, want bool
-	}{{2, false, true}, {2, true, false}, {1, false, false}} {
-		withFeedServers(t, func(f *feedServers) {
-			if !c.opened { // This leaves an idle connection with a watch set.
-				_, read := f.first()
-				read.event(1, 20, oneChange, noError)
-			}
-			m := f.pool.watches
-			m.mu.Lock()
-			m.running = true // so that all watches wait for the connection
-			m.mu.Unlock()
-			for range c.watches {
-				f.watch(f.t.Context(), "y", 10)
-			}
-			go m.run()
-			if c.opened {
-				f.want("a KWATCH OPEN").reply("+OK")
-			}
-			time.Sleep(2 * joinTime)
-			got := false
-			for len(f.calls) > 0 {
-				got = strings.Contains((<-f.calls).line, "KCHANGES") || got
-			}
-			if got != c.want {
-				f.t.Errorf("%+v: the backup is %v", c, got)
-			}
-		})
-	}
-}
-
-func TestBackupDoesNotWaitForAnIdleConnection(t *testing.T) {
+func TestNewWatchLeavesASilentConnectionWithTheOthers(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.first()
-		silent, _ := net.Pipe()
-		if _, err := f.pool.Do(f.t.Context(), "PING"); err != nil {
-			f.t.Fatal(err)
-		}
-		idle := f.pool.idle[0][0].conn
-		defer idle.net.Close()
-		idle.net = silent
+		time.Sleep(time.Second)
 		f.watch(f.t.Context(), "y", 10)
-		if took := f.untilPoll(); took != joinTime {
-			f.t.Errorf("the watch polled after %v", took)
-		}
-	})
-}
-
-func TestArrivingPageIsNoSilence(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		_, read := f.first()
-		f.watch(f.t.Context(), "y", 10)
-		for _, part := range []string{"*1", "*4", "+1", ":50"} {
-			time.Sleep(joinTime - time.Millisecond)
-			read.reply("%s", part)
-		}
-		if took := f.untilPoll(); took != joinTime {
-			f.t.Errorf("the watch polled %v after the last byte", took)
-		}
-	})
-}
-
-// The server may have sent that reply before it froze.
-func TestEarlierReplyOnlyPostponesTheBackup(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		_, read := f.first()
-		f.watch(f.t.Context(), "y", 10)
-		time.Sleep(joinTime / 2)
-		read.reply("*0")
-		if took := f.untilPoll(); took != joinTime {
-			f.t.Errorf("the watch polled %v after the reply", took)
-		}
-	})
-}
-
-// A link that has become slow delivers the page before the poll does.
-func TestLateReplyEndsTheBackup(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		_, read := f.first()
-		y := f.watch(f.t.Context(), "y", 10)
-		f.untilPoll()
-		read.reply("*0\r\n:10")
-		read.event(2, 20, oneChange, noError)
-		began := time.Now()
-		if err := <-y; err != nil || time.Since(began) > 0 {
-			f.t.Fatalf("the page came after %v with %v", time.Since(began), err)
-		}
-		for range 2 {
-			if (<-f.calls).line == "a KWATCH ADD 3 y SINCE 20" {
-				return
-			}
-		}
-		f.t.Error("the watch has not continued after its page")
-	})
-}
-
-// The writes between two presents must not be skipped.
-func TestWatchKeepsTheFirstPresentThatItLearns(t *testing.T) {
-	for added, want := range map[bool]int64{false: 20, true: 15} {
-		withFeedServers(t, func(f *feedServers) {
-			_, read := f.first()
-			cursor := &feedCursor{query: []string{"y"}, joins: true}
-			go f.pool.watches.nextPage(f.t.Context(), cursor)
-			f.want("a KWATCH ADD 2 y")
-			f.want("a KWATCH READ slice")
-			time.Sleep(joinTime)
-			poll := f.want("a KCHANGES y")
-			if added {
-				read.reply("*0\r\n:15")
-			}
-			poll.reply("*2\r\n:20\r\n%s", noChange)
-			if cursor.position != want {
-				f.t.Errorf("the watch is at %d, want %d", cursor.position, want)
-			}
-		})
-	}
-}
-
-func TestFailedBackupDoesNotEndTheWatch(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		y, read := f.joinInSilence()
-		f.want("a KCHANGES y SINCE 10").reply("-WRONGPASS")
-		read.reply("*0\r\n:10")
-		read.event(2, 20, oneChange, noError)
-		if err := <-y; err != nil {
-			f.t.Error(err)
-		}
-	})
-}
-
-func TestWatchOfASlowConsumerPollsWhileTheConnectionIsSilent(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		x, _ := f.first()
-		f.watch(f.t.Context(), "y", 10)
-		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
+		f.want("a KWATCH ADD 2 y SINCE 10")
 		f.want("a KWATCH READ slice")
-		time.Sleep(joinTime)
-		<-x
-		if took := f.untilPoll(); took != joinTime {
-			f.t.Errorf("the watch polled after %v", took)
-		}
+		time.Sleep(repeatPatience - time.Second)
+		f.want("b KWATCH OPEN")
 	})
 }
 
@@ -387,20 +183,6 @@ func TestOpenGetsTheTimeOfAPing(t *testing.T) {
 		time.Sleep(dialTimeoutDefault - time.Millisecond)
 		open.reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 10")
-	})
-}
-
-func TestSlowReplyMakesNoWatchPoll(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		x, _ := f.first()
-		f.watch(f.t.Context(), "y", 10)
-		time.Sleep(joinTime - time.Millisecond)
-		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
-		f.want("a KWATCH READ slice")
-		<-x // The time does not apply to the next request of a quick consumer.
-		time.Sleep(2 * joinTime)
-		f.interrupt("a KWATCH ADD 3 x SINCE 20", ":20")
-		f.want("")
 	})
 }
 

@@ -666,16 +666,6 @@ class Watches(unittest.TestCase):
             self.assertEqual(len(run_blocking(connection.receive(PATIENCE))), 1)
         read.assert_called_once()
 
-    def test_a_connection_notes_bytes_that_arrive(self) -> None:
-        connection = self.wakeable_connection()
-        connection.received = 0
-        connection.wake()
-        self.assertEqual((run_blocking(connection.receive(PATIENCE)), connection.received), ([], 0))
-        with mock.patch.object(connection, "_read", return_value=False):  # no reply is complete
-            connection.send([[b"PING"]])
-            run_blocking(connection.receive(PATIENCE))
-        self.assertGreater(connection.received, 0)
-
     def test_an_interrupted_wakeup_does_not_suppress_the_next(self) -> None:
         connection = self.wakeable_connection()
         with mock.patch.object(socket.socket, "send", side_effect=KeyboardInterrupt):

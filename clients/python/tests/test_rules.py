@@ -1098,18 +1098,6 @@ async def start_watches(client: Client, *prefixes: str, **options: Any) -> list[
     return waits
 
 
-async def join_in_silence(client: Client, server: Server, silence: float) -> asyncio.Future[kahuna.Commit]:
-    """Start a watch of b, and hold up the replies on the first connection for a time."""
-    connection = server.connections[0]
-    connection.silent = True
-    (wait,) = await start_watches(client, "b", since=100)
-    await asyncio.sleep(silence - 0.1)
-    connection.silent = False
-    connection.wake()
-    await asyncio.sleep(0.01)
-    return wait
-
-
 def watched(server: Server) -> list[tuple[str, list[str]]]:
     """Return the address and the watched prefixes of each open connection."""
     return [(c.address, sorted(c.watches.values())) for c in server.connections if c.open]
@@ -1241,115 +1229,6 @@ class Watches(unittest.TestCase):
         self.assertEqual(len(server.received("KWATCH OPEN")), 1)
 
     @simulated
-    async def test_a_new_watch_polls_while_the_connection_is_silent(self, client: Client, server: Server) -> None:
-        await start_watches(client, "a")
-        await client.get("leaves an idle connection")
-        server.drop_connections()
-        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
-        watch = client.watch("b", since=100)
-        for wait in (0.5, 0):
-            began = time.monotonic()
-            self.assertEqual((await anext(watch)).timestamp, 101)
-            self.assertAlmostEqual(time.monotonic() - began, wait, places=2)
-        self.assertEqual([poll[3] for poll in server.received("KCHANGES")], ["100", "101"])
-        self.assertEqual(server.received("KWATCH CANCEL")[0][2], "2")
-        await asyncio.sleep(6)
-        wait = asyncio.ensure_future(anext(watch))
-        await asyncio.sleep(1)
-        server.notify("b", 102)
-        self.assertEqual((await wait).timestamp, 102)
-
-    @simulated
-    async def test_a_slow_consumer_polls_while_the_connection_is_silent(self, client: Client, server: Server) -> None:
-        watch = client.watch("a")
-        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
-        await start_watches(client, "b")
-        await anext(watch)
-        server.drop_connections()
-        server.on("KCHANGES", [102, [[102, b"a", 2, b"value"]]])
-        await asyncio.sleep(0.5)
-        self.assertEqual((await asyncio.wait_for(anext(watch), 0.6)).timestamp, 102)
-
-    @simulated
-    async def test_a_slow_link_causes_no_backup(self, client: Client, server: Server) -> None:
-        await start_watches(client, "a")
-        for round_trip in (0.6, 0.6, 1.9, 1.9, 1.9):  # the PING for one watch ends while the next one waits
-            server.delay = round_trip
-            await join_in_silence(client, server, round_trip)
-        self.assertEqual(server.received("KCHANGES"), [])
-        self.assertTrue(all(connection.open for connection in server.connections))
-
-    @simulated
-    async def test_watches_that_begin_together_get_a_backup(self, client: Client, server: Server) -> None:
-        server.on("KCHANGES", SILENCE)
-        server.delays = {"KWATCH ADD": 1}
-        # OPEN checks the first two. The others reuse their connection.
-        for prefixes, polls in (("ab", 0), ("c", 0), ("de", 2)):
-            waits = await start_watches(client, *prefixes, since=100)
-            await asyncio.sleep(2)
-            self.assertEqual(len(server.received("KCHANGES")), polls, prefixes)
-            for prefix in prefixes:
-                server.notify(prefix, 101)
-            await asyncio.gather(*waits)
-
-    @simulated
-    async def test_an_arriving_page_is_no_silence(self, client: Client, server: Server) -> None:
-        await start_watches(client, "a")
-        server.drop_connections()
-        server.on("KCHANGES", SILENCE)
-        server.delay = 0.2
-        await start_watches(client, "b", since=100)
-        for pause in (0.5, 0.3, 0.3, 0.3, 0.3):  # the first bytes arrive during the PING
-            await asyncio.sleep(pause)
-            server.connections[0].received = _clock.now()
-        self.assertEqual((len(server.connections), server.received("KCHANGES")), (2, []))
-        await asyncio.sleep(2)
-        self.assertEqual(len(server.received("KCHANGES")), 1)
-        server.connections[0].received = _clock.now()
-        await start_watches(client, "c", since=100)
-        await asyncio.sleep(0.35)
-        self.assertEqual(len(server.received("KCHANGES")), 1)
-
-    @simulated
-    async def test_an_earlier_reply_only_postpones_the_backup(self, client: Client, server: Server) -> None:
-        began = time.monotonic()
-        await start_watches(client, "a")
-        server.delays = {"KWATCH READ": 0.25, "KWATCH ADD": 60}
-        server.on("KCHANGES", [101, [[101, b"b", 1, b"value"]]])
-        await anext(client.watch("b", since=100))
-        self.assertAlmostEqual(time.monotonic() - began, 0.75, delta=0.01)
-
-    @simulated
-    async def test_the_last_cancellation_ends_the_ping(self, client: Client, server: Server) -> None:
-        waits = await start_watches(client, "a")
-        server.drop_connections()
-        server.on("PING", SILENCE)
-        waits += await start_watches(client, "b", since=100)
-        await asyncio.sleep(0.5)
-        for wait in waits:
-            wait.cancel()
-        await asyncio.sleep(0.01)
-        self.assertEqual([connection.open for connection in server.connections], [False, False])
-
-    @simulated
-    async def test_a_late_reply_ends_the_backup(self, client: Client, server: Server) -> None:
-        await start_watches(client, "a")
-        server.on("KCHANGES", SILENCE)
-        wait = await join_in_silence(client, server, 0.8)
-        self.assertEqual(len(server.received("KCHANGES")), 1)
-        server.notify("b", 101)
-        self.assertEqual((await asyncio.wait_for(wait, 0.01)).timestamp, 101)
-        self.assertEqual(watched(server), [("first:1", ["a"])])
-
-    @simulated
-    async def test_a_failed_backup_does_not_end_the_watch(self, client: Client, server: Server) -> None:
-        await start_watches(client, "a")
-        server.on("KCHANGES", "WRONGPASS")
-        wait = await join_in_silence(client, server, 1.1)
-        server.notify("b", 101)
-        self.assertEqual(((await wait).timestamp, len(server.received("KCHANGES"))), (101, 1))
-
-    @simulated
     async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
         server.delays = {"KWATCH OPEN": 2.01}
         await start_watches(client, "a")
@@ -1358,25 +1237,7 @@ class Watches(unittest.TestCase):
         self.assertEqual(watched(server), [("second:1", ["a"])])
 
     @simulated
-    async def test_a_slow_reply_makes_no_watch_poll(self, client: Client, server: Server) -> None:
-        watch = client.watch("a")
-        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
-        await start_watches(client, "b")
-        await anext(watch)
-        (connection,) = server.connections
-        for started, silence in ((watch, 2), (client.watch("c", since=100), 0.49)):
-            connection.silent = True
-            wait = asyncio.ensure_future(anext(started))
-            await asyncio.sleep(silence)
-            connection.silent = False
-            connection.wake()
-            await asyncio.sleep(1)
-            wait.cancel()
-        self.assertEqual(server.received("KCHANGES"), [])
-
-    @simulated
     async def test_a_silent_connection_is_left_with_the_positions(self, client: Client, server: Server) -> None:
-        self.enterContext(mock.patch("kahuna._joins.JOIN_TIME", 60))  # so that new watches cause batches
         await start_watches(client, "a")
         server.notify("a", 150, changed=False)
         await start_watches(client, "b")

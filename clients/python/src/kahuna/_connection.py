@@ -332,7 +332,7 @@ _wakeable: "weakref.WeakSet[ThreadConnection]" = weakref.WeakSet()
 
 
 class ThreadConnection:
-    received = float("-inf")  # only receive sets it, because a call reads to its end any reply that has begun
+    received = float("-inf")  # it stays, because a read lasts until the end of any reply that has begun
 
     def __init__(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> None:
         self._endpoint = endpoint
@@ -425,8 +425,6 @@ class ThreadConnection:
         if self._wakeup[0].fileno() in ready:
             self._wakeup[0].recv(_CHUNK_BYTES)
         self._woken = False
-        if self._socket.fileno() in ready:  # another thread may ask while this one reads a large reply
-            self.received = _clock.now()
         self._read_all(replies)
         return replies
 
