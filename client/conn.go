@@ -25,8 +25,8 @@ type conn struct {
 	unsentName string
 	// plainWaits is set if the server has refused the options for the slices of a wait.
 	plainWaits bool
-	// hasWatchSet is set after KWATCH OPEN.
-	hasWatchSet bool
+	// watchCredit is 0 before KWATCH OPEN, and 1 if the server ends a watch with its page.
+	watchCredit int
 	unread      int  // replies to the commands that were sent
 	unusable    bool // set by any error but a timeout before the first byte of a reply
 }

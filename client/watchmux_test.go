@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,7 @@ type feedServers struct {
 	calls chan feedCall
 	dials atomic.Int64
 	down  atomic.Bool
+	keeps atomic.Bool // whether the servers know KWATCH OPEN KEEP
 }
 
 // feedCall is a command, preceded by the name of its server.
@@ -67,7 +69,9 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			if len(args) == 3 && args[1] == "READ" && args[2] == millis(nextSlice()) {
 				args[2] = "slice"
 			}
-			if strings.HasPrefix(args[0], "K") {
+			if slices.Contains(args, "KEEP") && !f.keeps.Load() {
+				io.WriteString(theirs, "-ERR wrong number of arguments for 'kwatch|open' command\r\n")
+			} else if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
 			} else {
 				io.WriteString(theirs, "+OK\r\n")

@@ -35,3 +35,22 @@ func TestWatchLimits(t *testing.T) {
 	want("RESET", "RESET")
 	want("KWATCH READ 1", "no watch set")
 }
+
+func TestOnlyASetWithKeepKeepsAWatchAfterItsPage(t *testing.T) {
+	for open, kept := range map[string]bool{"KWATCH OPEN": false, "KWATCH OPEN KEEP": true} {
+		c := newFixture(command.Limits{}).client(1, 2)
+		defer c.s.Close()
+		for _, line := range []string{open, "KWATCH ADD a a", "SET a first", "KWATCH READ 60000"} {
+			c.do(t, line)
+		}
+		if has := strings.Contains(c.do(t, "CLIENT INFO"), " kwatch=1\n"); has != kept {
+			t.Fatalf("%s: the watch is kept: %t", open, has)
+		}
+		if kept {
+			c.do(t, "SET a second")
+			if got := c.do(t, "KWATCH READ 60000"); !strings.Contains(got, "second") || strings.Contains(got, "first") {
+				t.Errorf("the second page is %q", got)
+			}
+		}
+	}
+}

@@ -65,6 +65,10 @@ func (f fakeFeed) AwaitChanges(ctx context.Context, o *op.Changes, _ func(op.Tim
 	go func() { done(f.await(ctx, o)) }()
 }
 
+func (f fakeFeed) ResumeChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome)) {
+	f.AwaitChanges(ctx, o, progress, done)
+}
+
 func (f fakeFeed) await(ctx context.Context, o *op.Changes) op.Outcome {
 	for {
 		f.fake.mu.Lock()

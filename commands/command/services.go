@@ -40,6 +40,8 @@ type Feed interface {
 	// lack some that preceded the call. If ctx is cancelled, it has router.ErrTryAgain.
 	// See watch.Service for progress, which may be nil.
 	AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
+	// ResumeChanges is AwaitChanges for the wait that follows a page, without a request of the client.
+	ResumeChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
 }
 
 // KeyWaits runs the commands that block on keys. See wait.Service.

@@ -33,8 +33,8 @@ const errNoWatchSet = resp.Error("ERR this connection has no watch set; send KWA
 func watchRows() []command.Row {
 	return command.Grouped("keys", "", []command.Row{
 		{Name: "kwatch", Arity: -2, Flags: "readonly noscript no_multi", Summary: "Wait for many queries of the change feed on one connection.", Sub: []command.Row{
-			{Name: "open", Arity: 2, Parse: parseWatchOpen,
-				Summary: "Give this connection an empty watch set, which replaces any earlier one."},
+			{Name: "open", Arity: -2, Syntax: "[KEEP]", Parse: parseWatchOpen,
+				Summary: "Give this connection an empty watch set, which replaces any earlier one. With KEEP, its watches continue after their pages."},
 			{Name: "add", Arity: -4, Syntax: "tag prefix [SINCE timestamp] [COUNT count] [LOCKS] [EXACT] [KEYSONLY] [META]", Parse: parseWatchAdd,
 				Summary: "Begin to wait for the next page of a query, and return the timestamp after which the page begins. " +
 					"The options and the permissions are those of KCHANGES."},
@@ -43,16 +43,18 @@ func watchRows() []command.Row {
 			{Name: "read", Arity: 3, Flags: "readonly blocking noscript no_multi", Syntax: "milliseconds",
 				Complexity: command.Linear("changes returned"), Parse: parseWatchRead,
 				Summary: "Wait until a watch has changes or fails, the time has passed, or another command arrives. Return a list of " +
-					"events, each with the tag, the position, the changes and the error. Changes or an error end the watch."},
+					"events, each with the tag, the position, the changes and the error. An error ends the watch, and so do changes unless the set has KEEP."},
 			{Name: "help", Arity: 2, Summary: command.HelpSummary, Parse: command.ParseHelp},
 		}},
 	})
 }
 
-func parseWatchOpen(*command.Parser) command.Request {
+func parseWatchOpen(p *command.Parser) command.Request {
+	keeps := p.Is("KEEP")
+	p.End()
 	return command.Request{Local: func(c *command.Call) {
 		c.Watches.Close()
-		c.Watches.Set.Store(watchset.New[*command.WatchRequest](c.Feed, c.Conn.Memory.NewSibling(), &c.WatchCount))
+		c.Watches.Set.Store(watchset.New[*command.WatchRequest](c.Feed, c.Conn.Memory.NewSibling(), &c.WatchCount, keeps))
 		c.W.SimpleString("OK")
 	}}
 }

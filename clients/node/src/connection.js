@@ -130,8 +130,8 @@ export class Connection {
    * @type {string | undefined}
    */
   peer;
-  /** Whether the server has accepted KWATCH OPEN. */
-  hasWatchSet = false;
+  /** It is 0 before KWATCH OPEN, and 1 if the server ends a watch with its page. */
+  watchCredit = 0;
   /**
    * After an OverdueError, it resolves to all replies of that call.
    * @type {Promise<any[]> | undefined}

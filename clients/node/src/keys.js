@@ -180,9 +180,7 @@ export class Keys extends Keyspace {
     checkOptions(options, "since", "exact", "keysOnly", "meta", "signal");
     const { since, exact, keysOnly, meta, signal } = options;
     const position = since ?? (await startPosition(this.#pool, signal));
-    const cursor = new Cursor(this.#pool, prefix, position, { exact, keysOnly, meta, signal });
-    for (;;) {
-      const page = await cursor.nextPage();
+    for await (const page of new Cursor(this.#pool, prefix, position, { exact, keysOnly, meta, signal })) {
       /** @type {Commit[]} */
       const commits = [];
       for (const item of page) {

@@ -74,9 +74,78 @@ simulated("a stalled consumer has no request, and its connection returns to the 
     await client.get("key");
   }
   assert.deepEqual(added(server), ["a@5", `a@${LARGE}`]);
-  assert.deepEqual(server.received("KWATCH").map(([, verb]) => verb), ["OPEN", "ADD", "READ", "ADD", "READ"]);
+  assert.deepEqual(server.received("KWATCH").map(([, verb]) => verb), ["OPEN", "ADD", "READ", "CANCEL", "ADD", "READ", "CANCEL"]);
   assert.equal(server.connections.size, 1);
 });
+
+/** Returns a watch of "a" that has just yielded the commit at 6, while another watch waits. */
+async function busyWatch(client, server) {
+  first(client, "other");
+  const watch = client.watch("a", { since: 5n });
+  const next = watch.next();
+  await sleep(100);
+  server.emit("a", 6n, page(6n));
+  await next;
+  await sleep(1);
+  return watch;
+}
+
+/** Gives the watch of "a" an event, and waits for the next READ. */
+async function emitAndSettle(server, ...event) {
+  server.emit("a", ...event);
+  await sleep(2);
+  await sleep(1);
+}
+
+for (const [keeps, others, verbs] of [[true, [], "READ"], [true, ["b"], "READ"], [false, [], "ADD,READ"]]) {
+  simulated(`a delivery beside ${others.length} other watches takes ${verbs}`, async (client, server) => {
+    if (!keeps) server.on("KWATCH OPEN KEEP", errorReply("ERR wrong number of arguments for 'kwatch|open' command"));
+    others.forEach((prefix) => first(client, prefix));
+    const watch = client.watch("a", { since: 5n });
+    for (let position = 6n; position < 10n; position++) {
+      server.calls = [];
+      const next = watch.next();
+      await sleep(1000);
+      server.emit("a", position, page(position));
+      assert.equal((await next).value.timestamp, position);
+      await sleep(19);
+    }
+    assert.equal(server.received("KWATCH").map(([, verb]) => verb).join(), verbs);
+  });
+}
+
+simulated("a stalled consumer uses up its credit", async (client, server) => {
+  const watch = await busyWatch(client, server);
+  for (const position of [7n, 8n, 9n]) await emitAndSettle(server, position, page(position));
+  assert.equal(server.received("KWATCH CANCEL").length, 1);
+  for (const position of [7n, 8n]) assert.equal((await watch.next()).value.timestamp, position);
+  watch.next().catch(() => {});
+  await sleep(10);
+  assert.deepEqual(added(server), ["other@5", "a@5", "a@8"]);
+});
+
+for (const [absence, leave] of [["has left", (watch) => watch.return()], ["is busy", () => sleep(20)]]) {
+  simulated(`the next batch cancels the watch of a consumer that ${absence}`, async (client, server) => {
+    await leave(await busyWatch(client, server));
+    await sleep(2);
+    assert.deepEqual(server.received("KWATCH CANCEL"), []);
+    await emitAndSettle(server, 7n);
+    assert.deepEqual(server.received("KWATCH CANCEL"), [["KWATCH", "CANCEL", server.tags.get("a")]]);
+  });
+}
+
+for (const failing of ["watch", "connection"]) {
+  simulated(`a page precedes the failure of its ${failing} while the consumer is busy`, async (client, server) => {
+    const watch = await busyWatch(client, server);
+    if (failing === "connection") server.on("KWATCH READ", errorReply("TRYAGAIN"), 1);
+    await emitAndSettle(server, 7n, page(7n));
+    if (failing === "watch") await emitAndSettle(server, 7n, [], "TRYAGAIN");
+    assert.equal((await watch.next()).value.timestamp, 7n);
+    watch.next().catch(() => {});
+    await sleep(100);
+    assert.deepEqual(added(server).filter((add) => add.startsWith("a@")), ["a@5", "a@7"]);
+  });
+}
 
 simulated("OPEN gets the time of a PING", async (client, server) => {
   server.delaysMs["KWATCH OPEN"] = 2010;
@@ -161,12 +230,12 @@ simulated("a transient error moves a single watch at once, and several once a se
 });
 
 simulated("watches poll for a minute after OPEN is refused permanently", async (client, server) => {
-  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"), 1);
+  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"), 2);
   server.on("KWATCH OPEN", errorReply("LOADING"), 1);
   allowPolling(server, "a", LARGE);
   for (let i = 0; i < 20; i++) first(client, "a");
   await sleep(59_000);
-  assert.equal(server.received("KWATCH").length, 2);
+  assert.equal(server.received("KWATCH").length, 3);
   await sleep(10_000);
   assert.deepEqual(added(server), Array(20).fill(`a@${LARGE}`));
   assert.equal(open(server).length, 5); // the pool keeps four idle connections

@@ -100,17 +100,20 @@ class FakeConnection:
     async def receive(self, timeout: float) -> list[Any]:
         if not self.open:
             raise BrokenError("the connection is closed")
-        command = self._input[0]
-        due = self._began + self.server.delays.get(" ".join(command[:2]), 0)
-        if len(self._input) == 1 and not self.events:
-            due += int(command[2]) / 1000
-        left = math.inf if self.silent else due - time.monotonic()
+        left = math.inf if self.silent or not self._input else self._due() - time.monotonic()
         if left > 0:
             self._woken = AsyncRuntime().event()
             await self._woken.wait(min(timeout, left))
             return []
         self._began = time.monotonic()
         return [self._answer_watch(self._input.popleft())]
+
+    def _due(self) -> float:
+        """Return the time of the next reply."""
+        command = self._input[0]
+        blocks = command[1] == "READ" and len(self._input) == 1 and not self.events
+        blocked = int(command[2]) / 1000 if blocks else 0
+        return self._began + self.server.delays.get(" ".join(command[:2]), 0) + blocked
 
     def _answer_watch(self, command: list[str]) -> Any:
         self.server.answering = self
@@ -162,6 +165,7 @@ class Server:
         self.connections: list[FakeConnection] = []
         self.names = {"all": ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "second": ["10.0.0.2"]}  # others have the first
         self.lookups_hang = False
+        self.keeps = True  # whether it knows KWATCH OPEN KEEP
         self.answering: Any = None  # the connection of the command that script gets
         self.suspended = 0.0  # how long the client's machine has slept, with its timers stopped
         self._clock = clock
@@ -169,6 +173,8 @@ class Server:
     def answer(self, command: list[str]) -> Any:
         if (reply := self.script(command)) is not NotImplemented:
             return ReplyError(reply) if isinstance(reply, str) else reply
+        if command == ["KWATCH", "OPEN", "KEEP"] and not self.keeps:
+            return ReplyError("wrong number of arguments for 'kwatch|open' command")
         holder = [b"owner", b"app@host:1:ab", b"token", self.TOKEN, b"ttl-ms", 1500]
         replies = {
             "LOCK": self.TOKEN,
@@ -199,13 +205,13 @@ class Server:
         return [command for call in self.calls for command in call.commands if command[: len(words)] == words]
 
     def notify(self, prefix: str, position: int, *, changed: bool = True, error: bytes | None = None) -> None:
-        """Give the watches of a prefix an event. A change or an error ends them."""
+        """Give the watches of a prefix an event. An error ends them, and so does a change without keeps."""
         page = [[position, prefix.encode(), 1, b"value"]] if changed and error is None else []
         for connection in self.connections:
             for tag in [tag for tag, watched in connection.watches.items() if watched == prefix]:
                 connection.events.append([tag.encode(), position, page, error])
                 connection.wake()
-                if page or error:
+                if error or (page and not self.keeps):
                     del connection.watches[tag]
 
     def drop_connections(self) -> None:

@@ -1098,6 +1098,16 @@ async def start_watches(client: Client, *prefixes: str, **options: Any) -> list[
     return waits
 
 
+async def busy_watch(client: Client, server: Server):
+    """Return a watch of a that has just yielded the commit at 101, while the watch of other waits."""
+    (wait,) = await start_watches(client, "other")
+    wait.add_done_callback(lambda _: wait.cancelled() or wait.exception())
+    watch = client.watch("a")
+    asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+    await anext(watch)
+    return watch
+
+
 def watched(server: Server) -> list[tuple[str, list[str]]]:
     """Return the address and the watched prefixes of each open connection."""
     return [(c.address, sorted(c.watches.values())) for c in server.connections if c.open]
@@ -1223,10 +1233,93 @@ class Watches(unittest.TestCase):
         for position in (101, 102):
             asyncio.get_running_loop().call_later(1, server.notify, "a", position)
             await anext(watch)
+            await asyncio.sleep(0.021)
             await client.get("a")
             self.assertEqual((watched(server), len(asyncio.all_tasks())), ([("first:1", [])], 1))
         self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a"], ["a", "SINCE", "101"]])
         self.assertEqual(len(server.received("KWATCH OPEN")), 1)
+
+    @simulated
+    async def test_a_delivery_is_one_request_if_the_server_keeps_watches(self, _: Client, server: Server) -> None:
+        for server.keeps, others, verbs in (True, "", ["READ"]), (True, "b", ["READ"]), (False, "", ["ADD", "READ"]):
+            async with Client("first:1") as client:
+                waits = await start_watches(client, *others)
+                watch = client.watch("a")
+                for position in range(101, 105):
+                    server.calls.clear()
+                    asyncio.get_running_loop().call_later(1, server.notify, "a", position)
+                    self.assertEqual((await anext(watch)).timestamp, position)
+                    await asyncio.sleep(0.019)
+                self.assertEqual([command[1] for command in server.received("")], verbs)
+            await asyncio.gather(*waits, return_exceptions=True)
+
+    @simulated
+    async def test_a_stalled_consumer_uses_up_its_credit(self, client: Client, server: Server) -> None:
+        watch = await busy_watch(client, server)
+        for position in range(102, 106):
+            server.notify("a", position)
+            await asyncio.sleep(0.001)
+        self.assertEqual(watched(server), [("first:1", ["other"])])
+        self.assertEqual([(await anext(watch)).timestamp for _ in range(2)], [102, 103])
+        await self.expect_resumption(watch, server, 103)
+
+    @simulated
+    async def test_the_next_batch_cancels_the_watch_of_an_absent_consumer(self, _: Client, server: Server) -> None:
+        for absence in (lambda watch: watch.aclose()), (lambda _: asyncio.sleep(0.021)):
+            async with Client("first:1") as client:
+                watch = await busy_watch(client, server)
+                await absence(watch)
+                self.assertEqual(watched(server), [("first:1", ["a", "other"])])
+                server.notify("other", 101, changed=False)
+                await asyncio.sleep(0.001)
+                self.assertEqual(watched(server), [("first:1", ["other"])])
+
+    @simulated
+    async def test_a_page_precedes_a_failure_while_the_consumer_is_busy(self, _: Client, server: Server) -> None:
+        for fail in (lambda: server.notify("a", 102, error=b"TRYAGAIN")), (lambda: server.connections[-1].close()):
+            async with Client("first:1") as client:
+                watch = await busy_watch(client, server)
+                server.notify("a", 102)
+                await asyncio.sleep(0.001)
+                fail()
+                await asyncio.sleep(0.001)
+                self.assertEqual((await anext(watch)).timestamp, 102)
+                await self.expect_resumption(watch, server, 102)
+
+    @simulated
+    async def test_a_page_may_arrive_while_a_request_begins(self, client: Client, server: Server) -> None:
+        def late_add(multiplexer: Multiplexer, request) -> None:
+            if ahead := request.cursor.ahead:
+                ahead.pages.append((b"102", [[102, b"a", 1, b"value"]]))
+            add(multiplexer, request)
+
+        add = Multiplexer.add
+        watch = await busy_watch(client, server)
+        with mock.patch.object(Multiplexer, "add", late_add):
+            self.assertEqual((await asyncio.wait_for(anext(watch), 0.001)).timestamp, 102)
+
+    @simulated
+    async def test_a_watch_that_polls_discards_what_is_read_ahead(self, client: Client, server: Server) -> None:
+        watch = await busy_watch(client, server)
+        server.on("KCHANGES", [102, [[102, b"a", 1, b"value"]]])
+        with mock.patch("kahuna._watch._SHARED_PREFIX_MAX", 0):
+            asyncio.get_running_loop().call_soon(server.notify, "a", 102)
+            self.assertEqual((await anext(watch)).timestamp, 102)
+        await self.expect_resumption(watch, server, 102)
+
+    async def expect_resumption(self, watch, server: Server, position: int) -> None:
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 200)
+        self.assertEqual((await anext(watch)).timestamp, 200)
+        self.assertEqual([add for add in server.received("KWATCH ADD") if "a" in add][-1][-1], str(position))
+
+    @simulated
+    async def test_a_client_that_only_watches_closes_its_spare_links(self, client: Client, server: Server) -> None:
+        server.delay = 0.1
+        await asyncio.gather(*(client.get("a") for _ in range(200)))
+        self.assertGreater(len(watched(server)), 10)
+        await start_watches(client, "a", since=1)
+        await asyncio.sleep(7)
+        self.assertEqual(len(watched(server)), 5)
 
     @simulated
     async def test_open_gets_the_time_of_a_ping(self, client: Client, server: Server) -> None:
@@ -1370,7 +1463,7 @@ class Watches(unittest.TestCase):
 
     @simulated
     async def test_watches_poll_an_older_server_for_a_minute(self, client: Client, server: Server) -> None:
-        server.on("KWATCH OPEN", "unknown command 'KWATCH'", times=1)
+        server.on("KWATCH OPEN", "unknown command 'KWATCH'", times=2)
         server.on("KCHANGES", [120, []])
         server.delays["KCHANGES a"] = 3
         await start_watches(client, "a")

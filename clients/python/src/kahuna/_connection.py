@@ -417,15 +417,13 @@ class ThreadConnection:
         replies: list[Any] = []
         if self._output:
             self._write()
-        self._read_all(replies)
-        if replies:
-            return replies
         ready = _await_ready([self._socket, self._wakeup[0]], timeout, write=bool(self._output))
         self._check()
         if self._wakeup[0].fileno() in ready:
             self._wakeup[0].recv(_CHUNK_BYTES)
         self._woken = False
-        self._read_all(replies)
+        if self._socket.fileno() in ready:  # _read_all leaves nothing in the buffers of TLS or redis-py
+            self._read_all(replies)
         return replies
 
     def _read_all(self, replies: list[Any]) -> None:

@@ -1,5 +1,6 @@
 """Keys and watches."""
 
+import contextlib
 import functools
 import itertools
 import operator
@@ -175,9 +176,11 @@ class Keys(Keyspace):
         retained. With exact, the prefix is the name of one key. keys_only leaves out the values.
         meta adds each change's event and previous value.
         """
-        with cancellable(self._pool.lifetime, cancel) as scope:
-            filters = [b"EXACT"] * exact + [b"KEYSONLY"] * keys_only
-            watch = Watch(self._pool, scope, prefix, since, meta, filters)
+        filters = [b"EXACT"] * exact + [b"KEYSONLY"] * keys_only
+        with (
+            cancellable(self._pool.lifetime, cancel) as scope,
+            contextlib.closing(Watch(self._pool, scope, prefix, since, meta, filters)) as watch,
+        ):
             while True:
                 page = await watch.next_page()
                 entries = [fields(e) if meta else dict(zip(_CHANGE_FIELDS, e, strict=False)) for e in page]

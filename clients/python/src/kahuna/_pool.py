@@ -41,7 +41,8 @@ class Link:
     connection: Connection
     reusable: bool  # false if its socket timeout is too short for requests other than renewals
     replied: float = -math.inf
-    has_watch_set: bool = False  # the set is empty while the link is spare
+    # It is 0 without a watch set, and 1 if the server ends a watch with its page. The set of a spare link is empty.
+    watch_credit: int = 0
     owed: list[Any] | None = None  # receives the replies of the call that has made the link overdue
 
 
@@ -68,6 +69,12 @@ class Server:
     def can_serve(self, holder: bool) -> bool:
         return self.has_spare(holder) or len(self.opening) < _OPENING_MAX
 
+    def trim(self) -> None:
+        """Close the spare links that are no longer needed."""
+        for links, kept in (self.idle, _IDLE_KEPT), (self.reserved, _RESERVED_KEPT):
+            while len(links) > kept and _clock.now() - links[0].replied > _SPARE_TIMEOUT:
+                links.pop(0).connection.close()
+
     def wake(self) -> None:
         """Wake the first request of each queue for which there is a link."""
         for holder, queue in self.queues.items():
@@ -78,11 +85,6 @@ class Server:
 def _close_all(links: list[Link]) -> None:
     while links:
         links.pop().connection.close()
-
-
-def _trim(links: list[Link], kept: int) -> None:
-    while len(links) > kept and _clock.now() - links[0].replied > _SPARE_TIMEOUT:
-        links.pop(0).connection.close()
 
 
 class Pool:
@@ -261,6 +263,7 @@ class Pool:
         with self._mutex:
             link.replied = server.replied = _clock.now()
             server.opening.discard(link)
+            server.trim()  # a client that only watches never calls put
             server.wake()
 
     def put(self, server: Server, link: Link, reserved_max: int) -> None:
@@ -277,8 +280,7 @@ class Pool:
                     server.idle.append(link)
                 else:
                     link.connection.close()
-            _trim(server.idle, _IDLE_KEPT)
-            _trim(server.reserved, _RESERVED_KEPT)
+            server.trim()
             server.wake()
 
     def drop(self, server: Server, link: Link) -> None:

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -56,11 +57,13 @@ func (q *query) changes(since op.Timestamp) *op.Changes {
 	}
 }
 
-// watcher is one call of AwaitChanges. The code that removes it from its topic calls then.
+// watcher is one call of AwaitChanges or ResumeChanges. The code that removes it from its topic calls then.
 type watcher struct {
-	since op.Timestamp // The watcher has seen all changes up to this timestamp.
-	state watcherState
-	then  func(op.Outcome)
+	since   op.Timestamp // The watcher has seen all changes up to this timestamp.
+	state   watcherState
+	resumes bool
+	then    func(op.Outcome)
+	unwatch func() bool // Keeps the end of the watcher's context from starting a goroutine.
 
 	progress func(op.Timestamp) // May be nil.
 	reported op.Timestamp       // The last argument of progress, or 0.
@@ -69,6 +72,7 @@ type watcher struct {
 // watcherState says whether a watcher can rely on notifications.
 //
 //	state        event                                            next state
+//	unconfirmed  it resumes at or after the topic's confirmedAt   confirmed
 //	unconfirmed  a round begins                                   confirming
 //	confirming   the round's read reaches the present             confirmed
 //	any          changes may have been missed; a refresh is due   unconfirmed
@@ -87,10 +91,11 @@ const (
 //
 //  1. Every change above the position of a confirmed watcher is at or below changedAt, or its notification
 //     is in flight, or will be sent when a subscription is opened again or a new leader starts.
+//     The same holds for every change above confirmedAt, unless that is 0.
 //  2. There is no change in (quietSince, at].
 //  3. A watcher gets changes from a read at a fresh timestamp that began after it joined, or after such a
 //     read has confirmed that it had all changes. Its page thus has every change that preceded the
-//     request, up to the limits, like the page of a read of its own.
+//     request, up to the limits, like the page of a read of its own. A watcher that resumes has no request.
 type topic struct {
 	s          *Service
 	query      query
@@ -99,9 +104,11 @@ type topic struct {
 	at         op.Timestamp // The topic has had pages up to this timestamp.
 	quietSince op.Timestamp
 	changedAt  op.Timestamp // The latest change of which the topic was notified.
-	pushed     notification // The notification with the latest page. Its page is nil unless a watcher may need it.
-	watchers   map[*watcher]struct{}
-	delayed    *time.Timer // Asks for the next round. It is nil unless a watcher has begun to wait for that.
+	// confirmedAt is where the first read that has confirmed a watcher ended, since changes may last have been missed.
+	confirmedAt op.Timestamp
+	pushed      notification // The notification with the latest page. Its page is nil unless a watcher may need it.
+	watchers    map[*watcher]struct{}
+	delayed     *time.Timer // Asks for the next round. It is nil unless a watcher has begun to wait for that.
 }
 
 // admits reports whether a watcher at a position may join. The caller holds the service's mutex.
@@ -113,6 +120,9 @@ func (t *topic) admits(since op.Timestamp) bool {
 func (t *topic) join(w *watcher) {
 	t.watchers[w] = struct{}{}
 	t.skipQuiet(w)
+	if w.resumes && t.confirmedAt != 0 && w.since >= t.confirmedAt {
+		w.state = confirmed
+	}
 	t.requestRead(w)
 }
 
@@ -130,6 +140,7 @@ func (t *topic) notify(n notification) {
 	defer t.s.mu.Unlock()
 	t.changedAt = max(t.changedAt, n.at)
 	if n.missed {
+		t.confirmedAt = 0
 		for w := range t.watchers {
 			w.state = unconfirmed
 		}
@@ -335,10 +346,12 @@ func (t *topic) deliver(round []*watcher, since op.Timestamp, page *op.Result) (
 	complete = !page.Found
 	t.advance(since, page)
 	for _, w := range round {
-		t.offer(w, page)
-		if complete && w.state == confirming {
+		// The state of a watcher that has left does not show whether changes were missed during the read.
+		if complete && w.state == confirming && t.has(w) {
 			w.state = confirmed
+			t.confirmedAt = cmp.Or(t.confirmedAt, page.TS)
 		}
+		t.offer(w, page)
 	}
 	return complete
 }
@@ -372,6 +385,7 @@ func (t *topic) advance(since op.Timestamp, page *op.Result) {
 func (t *topic) answer(w *watcher, res op.Result) {
 	if t.has(w) {
 		delete(t.watchers, w)
+		w.unwatch()
 		w.then(op.Outcome{Result: res})
 	}
 }

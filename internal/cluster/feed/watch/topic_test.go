@@ -98,8 +98,17 @@ func withTopic(t *testing.T, test func(f *scriptedFeed)) {
 
 // watch starts a watcher. The result holds its page, as the changes and the next position, once it has one.
 func (f *scriptedFeed) watch(since op.Timestamp) *string {
+	return f.call(f.t.Context(), f.g.s.AwaitChanges, since)
+}
+
+// resume is watch for the wait after a page.
+func (f *scriptedFeed) resume(since op.Timestamp) *string {
+	return f.call(f.t.Context(), f.g.s.ResumeChanges, since)
+}
+
+func (f *scriptedFeed) call(ctx context.Context, await func(context.Context, *op.Changes, func(op.Timestamp), func(op.Outcome)), since op.Timestamp) *string {
 	page := new(string)
-	f.g.s.AwaitChanges(f.t.Context(), &op.Changes{Since: start + since}, nil, func(out op.Outcome) {
+	await(ctx, &op.Changes{Since: start + since}, nil, func(out op.Outcome) {
 		for _, it := range out.Items {
 			*page += fmt.Sprint(it.TS-start, " ")
 		}
@@ -428,4 +437,70 @@ func TestProgress(t *testing.T) {
 			f.t.Errorf("the positions are %v, want 1 and %d", got, late)
 		}
 	})
+}
+
+func TestResumedWatcherNeedsNoRead(t *testing.T) {
+	withTopic(t, func(f *scriptedFeed) {
+		f.watch(0)
+		f.wantRead(0)
+		f.answer(20, false, 10)
+		second := f.resume(20)
+		f.wantNoRead()
+		f.push(20, 30, 25)
+		f.wantPage(second, "25 to 30")
+
+		f.push(30, 40, 35) // No watcher waits for this change.
+		third := f.resume(30)
+		f.wantRead(30)
+		f.answer(35, false, 35)
+		f.wantPage(third, "35 to 35")
+
+		f.watch(35) // A request still needs a confirmation.
+		f.confirm(40, 50)
+	})
+}
+
+func TestResumedWatcherIsConfirmedIfChangesMayBeMissing(t *testing.T) {
+	missed := notification{missed: true}
+	for name, before := range map[string]func(f *scriptedFeed){
+		"missed after the read": func(f *scriptedFeed) {
+			f.watch(0)
+			f.wantRead(0)
+			f.answer(20, false, 20)
+			f.g.notify(missed)
+		},
+		"missed during the read": func(f *scriptedFeed) {
+			f.watch(0)
+			f.wantRead(0)
+			f.g.notify(missed)
+			f.answer(20, false, 20)
+		},
+		"missed after the watcher has left": func(f *scriptedFeed) {
+			ctx, cancel := context.WithCancel(f.t.Context())
+			f.call(ctx, f.g.s.AwaitChanges, 0)
+			f.wantRead(0)
+			cancel()
+			synctest.Wait()
+			f.g.notify(missed)
+			f.answer(20, false, 20)
+		},
+		"a full page": func(f *scriptedFeed) {
+			f.watch(0)
+			f.wantRead(0)
+			f.answer(20, true, 20)
+		},
+		"a later confirmation": func(f *scriptedFeed) {
+			f.watch(0)
+			f.wantRead(0)
+			f.answer(30, false, 25)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTopic(t, func(f *scriptedFeed) {
+				before(f)
+				f.resume(20)
+				f.confirm(20, 40)
+			})
+		})
+	}
 }

@@ -168,12 +168,21 @@ func (s *Service) HasRead(position op.Timestamp) bool {
 // progress, unless it is nil, gets a position up to which there is no change: when a read has first shown that,
 // and again at the progress interval. It must not block, and is not called after then.
 func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
+	s.await(ctx, o, &watcher{since: o.Since, progress: progress, then: then})
+}
+
+// ResumeChanges is AwaitChanges for the wait that follows a page, which has ended at o.Since. No request of a client
+// precedes it, so its page need not reach the present, and it usually causes no read. progress gets only later positions.
+func (s *Service) ResumeChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), then func(op.Outcome)) {
+	s.await(ctx, o, &watcher{since: o.Since, resumes: true, progress: progress, reported: o.Since, then: then})
+}
+
+func (s *Service) await(ctx context.Context, o *op.Changes, w *watcher) {
 	q := queryOf(o)
-	w := &watcher{since: o.Since, progress: progress, then: then}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil {
-		then(op.Outcome{Err: errStopping})
+		w.then(op.Outcome{Err: errStopping})
 		return
 	}
 	t := s.topics[q]
@@ -188,11 +197,11 @@ func (s *Service) AwaitChanges(ctx context.Context, o *op.Changes, progress func
 		s.running.Go(t.run)
 	case !t.admits(w.since):
 		read := *o
-		s.running.Go(func() { s.catchUp(ctx, read, progress, then) })
+		s.running.Go(func() { s.catchUp(ctx, read, w.progress, w.then) })
 		return
 	}
 	t.join(w)
-	context.AfterFunc(ctx, func() { t.leave(ctx, w) })
+	w.unwatch = context.AfterFunc(ctx, func() { t.leave(ctx, w) })
 }
 
 // failTopics ends the waits that depend on a partition without a leader.

@@ -1,8 +1,8 @@
 // Package watchset holds the watches of one connection, for KWATCH.
 //
-// A watch is one call of watch.Service.AwaitChanges, and ends when the client takes its page. The set holds pages
-// only within a budget. It drops any other page, and reads it again once the client has made room. That loses
-// nothing, because the watch keeps its position.
+// A watch waits for one page at a time. When the client takes that page, the watch ends, or waits for the next one if
+// the set keeps its watches. The set holds pages only within a budget. It drops any other page, and reads it again
+// once the client has made room. That loses nothing, because the watch keeps its position.
 package watchset
 
 import (
@@ -34,9 +34,10 @@ const (
 // Feed is implemented by watch.Service.
 type Feed interface {
 	AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
+	ResumeChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome))
 }
 
-// Event reports on a watch. An error or a page with changes ends the watch, and an empty page only advances it.
+// Event reports on a watch. An error ends the watch, and an empty page only advances it.
 type Event[R any] struct {
 	Tag     string
 	Request R
@@ -45,12 +46,14 @@ type Event[R any] struct {
 	Outcome  op.Outcome
 }
 
-// callKind is the purpose of a call of AwaitChanges.
+// callKind is the purpose of a call of the feed.
 type callKind int
 
 const (
 	// following waits for the page of a watch that has little or no backlog.
 	following callKind = iota
+	// resuming is following after a page that the client has taken.
+	resuming
 	// catchingUp may read a large backlog, and has a place in the window. It becomes following if there is none.
 	catchingUp
 	// probing reads no values. It lets a watch without a backlog pass the queue.
@@ -64,18 +67,18 @@ const (
 //	queued         the window admits its read      none
 //	none           its position advances           advanced
 //	advanced       Take                            none
-//	none/advanced  its outcome arrives             ended, or queued if the page is dropped
-//	ended          holdTime passes without a Take  queued, if it has a page
-//	ended          Take                            it leaves the set
+//	none/advanced  its outcome arrives             ready, or queued if the page is dropped
+//	ready          holdTime passes without a Take  queued, if it has a page
+//	ready          Take                            none if the set keeps it; otherwise it leaves the set
 type watch[R any] struct {
 	tag     string
 	request R
 	query   op.Changes
 	list    *list.List
 	element *list.Element
-	cancel  context.CancelFunc // Ends the call of AwaitChanges. It is nil without one.
+	cancel  context.CancelFunc // Ends the call of the feed. It is nil without one.
 	kind    callKind           // That of the call.
-	outcome *op.Outcome        // Set while the watch is in ended.
+	outcome *op.Outcome        // Set while the watch is in ready.
 	bytes   int                // The size of the page in outcome.
 }
 
@@ -93,12 +96,13 @@ func (w *watch[R]) moveTo(l *list.List) {
 type Set[R any] struct {
 	feed  Feed
 	total *atomic.Int64
+	keeps bool
 
 	// mu guards the fields below and the watches. The feed calls back under its own lock, so the set never calls
 	// the feed under mu.
 	mu                      sync.Mutex
 	watches                 map[string]*watch[R]
-	queued, advanced, ended list.List
+	queued, advanced, ready list.List
 	window                  window
 
 	account   *memory.Account
@@ -109,8 +113,9 @@ type Set[R any] struct {
 }
 
 // New returns an empty set. It charges the held pages to account, which it then owns, and counts its watches in total.
-func New[R any](feed Feed, account *memory.Account, total *atomic.Int64) *Set[R] {
-	s := &Set[R]{feed: feed, account: account, total: total, watches: map[string]*watch[R]{}, window: newWindow(account.PoolBytes())}
+// With keeps, a watch outlasts its pages.
+func New[R any](feed Feed, account *memory.Account, total *atomic.Int64, keeps bool) *Set[R] {
+	s := &Set[R]{feed: feed, account: account, total: total, keeps: keeps, watches: map[string]*watch[R]{}, window: newWindow(account.PoolBytes())}
 	s.expiry = time.AfterFunc(holdTime, s.dropPages)
 	s.expiry.Stop()
 	return s
@@ -133,16 +138,7 @@ func (s *Set[R]) Add(tag string, query op.Changes, request R) bool {
 	w := &watch[R]{tag: tag, query: query, request: request}
 	s.watches[tag] = w
 	s.total.Add(1)
-	recent := query.Since >= op.FromUnixMilli(time.Now().UnixMilli()-recentMilli)
-	switch {
-	case recent && !s.account.UnderPressure():
-		s.call(w, following)
-	case s.window.used == 0 && s.mayCatchUp():
-		// Without a probe, the read may wait for a partition that has no leader. Such reads must not fill the window.
-		s.call(w, catchingUp)
-	default:
-		s.call(w, probing)
-	}
+	s.begin(w, following)
 	return true
 }
 
@@ -185,18 +181,18 @@ func (s *Set[R]) Fail(tag string, err error) {
 	defer s.mu.Unlock()
 	if w := s.watches[tag]; w != nil {
 		s.release(w)
-		s.end(w, &op.Outcome{Err: err})
+		s.setOutcome(w, &op.Outcome{Err: err})
 	}
 }
 
 var errCancelled = fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)
 
-// Await calls done once, when a watch has ended or ctx is done. done must not block. The outcome is
+// Await calls done once, when a watch has a page or an error, or ctx is done. done must not block. The outcome is
 // router.ErrTryAgain if ctx is cancelled. Calls must not overlap.
 func (s *Set[R]) Await(ctx context.Context, done func(op.Outcome)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended.Len() > 0 {
+	if s.ready.Len() > 0 {
 		done(op.Outcome{})
 		return
 	}
@@ -224,10 +220,10 @@ func (s *Set[R]) Await(ctx context.Context, done func(op.Outcome)) {
 func (s *Set[R]) Take(maxBytes int) (events []Event[R]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.advanced.Len()+s.ended.Len() > 0 {
+	for s.advanced.Len()+s.ready.Len() > 0 {
 		next := s.advanced.Front() // These are rare, and busy watches must not keep them waiting.
 		if next == nil {
-			next = s.ended.Front()
+			next = s.ready.Front()
 		}
 		w := next.Value.(*watch[R])
 		maxBytes -= entryBytes + len(w.tag) + w.bytes
@@ -240,7 +236,7 @@ func (s *Set[R]) Take(maxBytes int) (events []Event[R]) {
 			w.moveTo(nil)
 		} else {
 			event.Outcome = *w.outcome
-			s.remove(w)
+			s.passOutcome(w)
 		}
 		events = append(events, event)
 	}
@@ -257,6 +253,32 @@ func (s *Set[R]) resume() {
 	s.beginReads()
 }
 
+// passOutcome moves a watch past the outcome that the client has taken.
+func (s *Set[R]) passOutcome(w *watch[R]) {
+	if failed := len(w.outcome.Items) == 0; failed || !s.keeps {
+		s.remove(w)
+		return
+	}
+	w.query.Since = w.outcome.TS
+	s.release(w)
+	w.moveTo(nil)
+	s.begin(w, resuming)
+}
+
+// begin starts the wait for a watch's next page. The call has the given kind, unless the watch may have a large backlog.
+func (s *Set[R]) begin(w *watch[R], kind callKind) {
+	recent := w.query.Since >= op.FromUnixMilli(time.Now().UnixMilli()-recentMilli)
+	switch {
+	case recent && !s.account.UnderPressure():
+		s.call(w, kind)
+	case s.window.used == 0 && s.mayCatchUp():
+		// Without a probe, the read may wait for a partition that has no leader. Such reads must not fill the window.
+		s.call(w, catchingUp)
+	default:
+		s.call(w, probing)
+	}
+}
+
 func (s *Set[R]) mayCatchUp() bool {
 	return !s.paused && s.heldBytes < heldBytesMax && !s.window.full()
 }
@@ -270,10 +292,13 @@ func (s *Set[R]) beginReads() {
 	}
 }
 
-// call calls AwaitChanges for a watch.
+// call calls the feed for a watch.
 func (s *Set[R]) call(w *watch[R], kind callKind) {
 	query := w.query
+	await := Feed.AwaitChanges
 	switch kind {
+	case resuming:
+		await = Feed.ResumeChanges
 	case catchingUp:
 		s.window.used++
 	case probing:
@@ -283,7 +308,7 @@ func (s *Set[R]) call(w *watch[R], kind callKind) {
 	w.kind, w.cancel = kind, cancel
 	progress := func(position op.Timestamp) { s.onProgress(ctx, w, position) }
 	done := func(out op.Outcome) { s.onOutcome(ctx, w, &out) }
-	go s.feed.AwaitChanges(ctx, &query, progress, done)
+	go await(s.feed, ctx, &query, progress, done)
 }
 
 func (s *Set[R]) onProgress(call context.Context, w *watch[R], position op.Timestamp) {
@@ -315,12 +340,12 @@ func (s *Set[R]) onOutcome(call context.Context, w *watch[R], out *op.Outcome) {
 	s.release(w)
 	switch {
 	case len(out.Items) == 0: // an error
-		s.end(w, out)
+		s.setOutcome(w, out)
 	case w.kind == probing:
 		w.moveTo(&s.queued)
 	case s.hold(bytes):
 		w.bytes = bytes
-		s.end(w, out)
+		s.setOutcome(w, out)
 	default:
 		s.requeue(w)
 	}
@@ -349,7 +374,7 @@ func (s *Set[R]) hold(bytes int) bool {
 func (s *Set[R]) dropPages() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for e := s.ended.Front(); e != nil; {
+	for e := s.ready.Front(); e != nil; {
 		w := e.Value.(*watch[R])
 		e = e.Next()
 		if w.bytes > 0 {
@@ -364,9 +389,9 @@ func (s *Set[R]) requeue(w *watch[R]) {
 	s.paused = true
 }
 
-func (s *Set[R]) end(w *watch[R], out *op.Outcome) {
+func (s *Set[R]) setOutcome(w *watch[R], out *op.Outcome) {
 	w.outcome = out
-	w.moveTo(&s.ended)
+	w.moveTo(&s.ready)
 	s.wakeReader()
 }
 

@@ -20,6 +20,7 @@ type read struct {
 	ctx      context.Context
 	since    op.Timestamp
 	probe    bool
+	resumes  bool
 	progress func(op.Timestamp)
 	done     func(op.Outcome)
 }
@@ -37,9 +38,17 @@ type fixture struct {
 }
 
 func (f *fixture) AwaitChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome)) {
+	f.note(read{ctx, o.Since, o.KeysOnly, false, progress, done})
+}
+
+func (f *fixture) ResumeChanges(ctx context.Context, o *op.Changes, progress func(op.Timestamp), done func(op.Outcome)) {
+	f.note(read{ctx, o.Since, o.KeysOnly, true, progress, done})
+}
+
+func (f *fixture) note(r read) {
 	f.lock.Lock()
 	defer f.lock.Unlock()
-	f.begun = append(f.begun, read{ctx, o.Since, o.KeysOnly, progress, done})
+	f.begun = append(f.begun, r)
 }
 
 // reads returns the reads that have begun since its last call.
@@ -81,7 +90,7 @@ func withSet(t *testing.T, poolBytes int64, watches int, test func(f *fixture)) 
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))) // Timestamps begin after the virtual clock does.
 		f := &fixture{t: t, pool: memory.NewPool(memory.PoolConfig{Bytes: poolBytes, AccountBytes: poolBytes})}
 		var total atomic.Int64
-		f.Set = New[int](f, f.pool.NewAccount(), &total)
+		f.Set = New[int](f, f.pool.NewAccount(), &total, false)
 		for i := range watches {
 			f.Add(fmt.Sprint(i), op.Changes{Since: 10}, i)
 		}
@@ -247,6 +256,40 @@ func TestUnansweredReadsDoNotFillTheWindow(t *testing.T) {
 		f.wantReads(1)[0].page(10)
 		if e := f.Take(0); len(e) != 1 || e[0].Tag != "healthy" {
 			f.t.Errorf("got the events %v", e)
+		}
+	})
+}
+
+func TestKeptWatchWaitsOnceItsPageIsTaken(t *testing.T) {
+	withSet(t, 1<<30, 0, func(f *fixture) {
+		f.keeps = true
+		now := op.FromUnixMilli(time.Now().UnixMilli())
+		f.Add("a", op.Changes{Since: now}, 0)
+		for i := range op.Timestamp(3) {
+			r := f.wantReads(1)[0]
+			if r.since != now+i || r.resumes != (i > 0) {
+				f.t.Fatalf("wait %d begins at %d, and resumes is %t", i, r.since-now, r.resumes)
+			}
+			r.page(100)
+			f.wantReads(0)
+			if e := f.Take(0); len(e) != 1 || f.heldBytes != 0 {
+				f.t.Fatalf("the events are %v, and %d bytes remain", e, f.heldBytes)
+			}
+		}
+		f.wantReads(1)[0].done(op.Outcome{Err: router.ErrTryAgain})
+		if e := f.Take(0); len(e) != 1 || e[0].Position != now+3 || f.Len() != 0 {
+			f.t.Errorf("after an error, the events are %v, and %d watches remain", e, f.Len())
+		}
+	})
+}
+
+func TestKeptWatchesWithABacklogStayInTheWindow(t *testing.T) {
+	withSet(t, 1<<30, 1, func(f *fixture) {
+		f.keeps = true
+		f.wantReads(1)[0].page(100)
+		f.Take(0)
+		if r := f.wantReads(1)[0]; r.resumes || r.since != 11 || f.window.used != 1 {
+			f.t.Errorf("the next read is %+v, and the window has %d", r, f.window.used)
 		}
 	})
 }
