@@ -25,6 +25,8 @@ type conn struct {
 	unsentName string
 	// plainWaits is set if the server has refused the options for the slices of a wait.
 	plainWaits bool
+	// plainKeys is set if the server has refused an expiry for an idempotency key.
+	plainKeys bool
 	// watchCredit is 0 before KWATCH OPEN, and 1 if the server ends a watch with its page.
 	watchCredit int
 	unread      int  // replies to the commands that were sent

@@ -5,10 +5,17 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
+	"time"
 )
 
+// keyMargin is how long after the deadline of a call the server remembers a key that the pool has made up. It is also
+// the time for the retries of a call without a deadline.
+const keyMargin = 10 * time.Minute
+
 // Sequence hands out integers in order. Every request carries an idempotency key, so a retry after
-// a lost reply skips no number. The server remembers each key for sequence-idem-window-ms.
+// a lost reply skips no number. The server remembers the keys of NextFor for sequence-idem-window-ms.
 type Sequence struct {
 	pool *Pool
 	name string
@@ -26,21 +33,33 @@ func (s *Sequence) Next(ctx context.Context) (int64, error) {
 // NextFor returns the next number, or the one that an earlier call got for the same key. Use it if
 // the caller itself may retry, for example after a restart.
 func (s *Sequence) NextFor(ctx context.Context, key string) (int64, error) {
-	r, err := s.allocate(ctx, "SEQNEXT", s.name, "IDEM", key)
+	r, err := s.allocate(ctx, 0, "SEQNEXT", s.name, "IDEM", key)
 	return r.Int, err
 }
 
 // allocateNew is allocate with a new idempotency key.
 func (s *Sequence) allocateNew(ctx context.Context, args ...string) (Reply, error) {
-	return guardOf(ctx, s.pool).send(ctx, args, func() (Reply, error) { return s.allocate(ctx, append(args, "IDEM", rand.Text())...) })
+	window := keyMargin
+	if deadline, bounded := ctx.Deadline(); bounded {
+		window += min(time.Until(deadline), math.MaxInt64/2)
+	}
+	return guardOf(ctx, s.pool).send(ctx, args, func() (Reply, error) { return s.allocate(ctx, window, append(args, "IDEM", rand.Text())...) })
 }
 
-// allocate sends a SEQNEXT with an idempotency key. If a retry is refused, an earlier attempt may still
-// have taken numbers, so the error is that attempt's.
-func (s *Sequence) allocate(ctx context.Context, args ...string) (r Reply, err error) {
+// allocate sends a SEQNEXT that ends with an idempotency key. The server remembers the key for window, unless that is 0.
+// If a retry is refused or too late, an earlier attempt may still have taken numbers, so the error is that attempt's.
+func (s *Sequence) allocate(ctx context.Context, window time.Duration, args ...string) (r Reply, err error) {
 	var uncertain error
+	var forgotten time.Time // when the server may forget the first attempt that was uncertain
 	err = s.pool.retry(ctx, s.name, true, func(ctx context.Context, c *Client) (err error) {
-		r, err = s.pool.doWhileAlive(ctx, c, args...)
+		if uncertain == nil {
+			forgotten = s.pool.clock.now().Add(window)
+		}
+		r, err = s.send(ctx, c, window, args)
+		if uncertain != nil && window > 0 && s.pool.clock.until(forgotten) <= 0 {
+			r = Reply{}
+			return fmt.Errorf("the server remembers the request for only %v", window)
+		}
 		if Uncertain(err) {
 			uncertain = err
 		}
@@ -50,6 +69,18 @@ func (s *Sequence) allocate(ctx context.Context, args ...string) (r Reply, err e
 		err = interrupted(ctx, fmt.Errorf("%w; a retry failed with: %v", uncertain, err))
 	}
 	return r, err
+}
+
+// send makes one attempt of allocate. An older server remembers every key for its whole window.
+func (s *Sequence) send(ctx context.Context, c *Client, window time.Duration, args []string) (Reply, error) {
+	if window > 0 && !c.conn.plainKeys {
+		r, err := s.pool.doWhileAlive(ctx, c, slices.Concat(args, []string{"PX", millis(window)})...)
+		if !serverErrorHas(err, "ERR syntax error") {
+			return r, err
+		}
+		c.conn.plainKeys = true
+	}
+	return s.pool.doWhileAlive(ctx, c, args...)
 }
 
 // Range is the numbers First, First+Step and so on, up to and including Last.

@@ -20,9 +20,9 @@ func sequenceRows() []command.Row {
 				Summary: "Create a sequence. Also returns OK if it exists with the same settings. With CYCLE, the sequence wraps " +
 					"around when the next value or the requested COUNT no longer fits."}),
 		command.Keyed(1, 1, 1, "RW access update",
-			command.Row{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key]", Parse: parseSeqNext,
+			command.Row{Name: "seqnext", Arity: -2, Flags: "write denyoom fast", Syntax: "name [COUNT count] [IDEM key [PX milliseconds]]", Parse: parseSeqNext,
 				Summary: "Return the next value, or with COUNT a range of values as first, last and step. Repeating an IDEM key " +
-					"returns the same result. A missing sequence is created with default settings."},
+					"returns the same result. PX shortens the time for which the key is remembered. A missing sequence is created with default settings."},
 			command.Row{Name: "seqset", Arity: -3, Audit: command.AuditArgs, Flags: "write fast", Syntax: "name value [FORCE]", Parse: parseSeqSet,
 				Summary: "Set the last issued value. Moving against the direction of the step requires FORCE."},
 			command.Row{Name: "seqalter", Arity: -2, Audit: command.AuditArgs, Flags: "write fast",
@@ -111,6 +111,9 @@ func parseSeqNext(p *command.Parser) command.Request {
 			count, o.Count = true, uint32(p.Positive(math.MaxUint32))
 		case o.Idem == nil && p.Is("IDEM"):
 			o.Idem, o.IdemMilli = p.Name(), p.Limits.IdemMilli
+			if p.Is("PX") {
+				o.IdemMilli = min(o.IdemMilli, p.Positive(math.MaxInt64))
+			}
 		default:
 			p.Fail(command.ErrSyntax)
 		}

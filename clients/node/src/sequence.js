@@ -3,6 +3,9 @@ import { UncertainError } from "./errors.js";
 import { Guard } from "./guard.js";
 import { checkOptions, Request } from "./request.js";
 
+/** How long after the timeout of a call the server remembers a key that the client has made up. */
+const KEY_MINUTES = 10;
+
 /**
  * @typedef {object} NextOptions
  * @property {string} [key] a call with the same key gets the same numbers
@@ -98,12 +101,16 @@ export class Sequence {
     checkOptions(options, "key", "signal");
     const { key = randomUUID(), signal } = options;
     const command = ["SEQNEXT", this.#name, ...args];
-    const send = () => new Request(this.#pool, { signal }).run("idempotent", [...command, "IDEM", key]);
+    const madeUp = options.key === undefined;
+    const windowMs = Math.ceil(Math.min(this.#pool.timeoutMs + KEY_MINUTES * 60_000, 1e12)); // the timeout may be infinite
+    const newOptions = madeUp ? ["PX", windowMs] : [];
+    const send = () => new Request(this.#pool, { signal }).run("idempotent", [...command, "IDEM", key], { newOptions });
     try {
-      return await (options.key === undefined ? Guard.send(this.#pool, command, send) : send());
+      return await (madeUp ? Guard.send(this.#pool, command, send) : send());
     } catch (error) {
       if (!(error instanceof UncertainError)) throw error;
-      throw new UncertainError(`${error.message}; repeat the call with the key ${JSON.stringify(key)} to leave no gap`, { cause: error.cause });
+      const advice = `repeat the call with the key ${JSON.stringify(key)}${madeUp ? ` within ${KEY_MINUTES} minutes` : ""} to leave no gap`;
+      throw new UncertainError(`${error.message}; ${advice}`, { cause: error.cause });
     }
   }
 }

@@ -422,6 +422,12 @@ simulated("a refusal leaves an earlier attempt uncertain", async (client, server
   assert.deepEqual(...server.received("SEQNEXT"));
 });
 
+simulated("only a made-up key has an expiry", async (client, server) => {
+  await client.sequence("s").next({ key: "own" });
+  await client.sequence("s").next();
+  assert.deepEqual(server.received("SEQNEXT").map((sent) => sent.slice(4)), [[], ["PX", "610000"]]);
+});
+
 simulated("a long suspend shows before any timer has fired", async (client, server) => {
   const lease = await client.lease();
   const held = [await client.mutex("b", { lease }).acquire(), lease, await client.mutex("a").acquire()];

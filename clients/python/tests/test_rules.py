@@ -7,6 +7,7 @@ import contextlib
 import functools
 import graphlib
 import itertools
+import math
 import os
 import pathlib
 import random
@@ -533,6 +534,16 @@ class Retries(unittest.TestCase):
             await client.sequence("s").next()
         first, second = server.received("SEQNEXT")
         self.assertEqual(first, second)
+
+    @simulated
+    async def test_only_a_made_up_key_has_an_expiry(self, client: Client, server: Server) -> None:
+        await client.sequence("s").next(key="own")
+        await client.sequence("s").next()
+        async with Client("first:1", timeout=math.inf) as patient:
+            await patient.sequence("s").next()
+        self.assertEqual(
+            [sent[4:] for sent in server.received("SEQNEXT")], [[], ["PX", "610000"], ["PX", "1" + "0" * 12]]
+        )
 
 
 async def ignore_errors(tx: Transaction) -> str:

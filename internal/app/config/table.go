@@ -244,7 +244,7 @@ func data(c *Config) []Setting {
 		{Key: "waiters-max", value: integer(&c.WaitersMax, 1, 1<<24), small: 10_000,
 			Help: "Maximum number of waiters for all locks that this node leads. Beyond it, LOCK replies TRYAGAIN."},
 		{Key: "sequence-idem-window-ms", value: wholeMilliseconds(&c.Commands.IdemMilli, time.Minute, 365*day),
-			Help: "Time during which SEQNEXT returns the same result for the same IDEM key. Each key stays on disk " +
+			Help: "Time during which SEQNEXT returns the same result for the same IDEM key. Unless the request has PX, each key stays on disk " +
 				"this long."},
 		{Key: "changes-recent-bytes", value: integer(&c.ChangesRecentBytes, 64*kib, gib),
 			Help: "Has no effect. Accepted for compatibility."},

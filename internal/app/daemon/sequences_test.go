@@ -3,6 +3,7 @@ package daemon
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // SEQALTER takes effect in its place in every kind of request, through each node.
@@ -20,5 +21,23 @@ func TestSeqAlterOnEveryPath(t *testing.T) {
 			c.want(12, "BEGIN", "SEQALTER {a}s# STEP 1", "ROLLBACK", "SEQNEXT {a}s#")
 			c.Close()
 		}
+	})
+}
+
+// PX only shortens the window of a key. A repetition after the window gets a new number.
+func TestExpiryOfAnIdempotencyKey(t *testing.T) {
+	simulate(t, configWith(t, "sequence-idem-window-ms", "60000"), 1, func(s *simulated) {
+		const short, own, long = "SEQNEXT s IDEM short PX 5000", "SEQNEXT s IDEM own", "SEQNEXT s IDEM long PX 3600000"
+		c := s.dial(0)
+		defer c.Close()
+		c.want(3, short, own, long)
+		time.Sleep(4 * time.Second)
+		c.want(1, short)
+		time.Sleep(2 * time.Second)
+		c.want(4, short)
+		c.want(2, own)
+		c.want(3, long)
+		time.Sleep(time.Minute)
+		c.want(5, long)
 	})
 }

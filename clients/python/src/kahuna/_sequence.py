@@ -5,8 +5,10 @@ from typing import Any
 
 from ._guard import send_guarded
 from ._pool import Pool
-from ._request import Arg, Effect, Request
+from ._request import Arg, Effect, Request, millis
 from .errors import UncertainError
+
+_KEY_MINUTES = 10  # how long after the timeout of a call the server remembers a key that the client has made up
 
 
 def _settings(**values: int | None) -> list[Arg]:
@@ -65,10 +67,13 @@ class Sequence:
 
     async def _next(self, key: str | None, *options: Arg) -> Any:
         command = ("SEQNEXT", self.name, *options, "IDEM")
+        limit = ""
         try:
-            if key is None:
-                key = secrets.token_hex(16)
-                return await send_guarded(self._pool, Effect.IDEMPOTENT, *command, key)
-            return await Request(self._pool).run(Effect.IDEMPOTENT, *command, key)
+            if key is not None:
+                return await Request(self._pool).run(Effect.IDEMPOTENT, *command, key)
+            key = secrets.token_hex(16)
+            limit = f" within {_KEY_MINUTES} minutes"
+            window = min(self._pool.timeout + 60 * _KEY_MINUTES, 1e9)  # the timeout may be infinite
+            return await send_guarded(self._pool, Effect.IDEMPOTENT, *command, key, new_options=("PX", millis(window)))
         except UncertainError as error:
-            raise UncertainError(f"{error}; repeat the call with key={key!r} to leave no gap") from error
+            raise UncertainError(f"{error}; repeat the call with key={key!r}{limit} to leave no gap") from error
