@@ -1,20 +1,13 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"time"
 
 	"kahuna/internal/op"
-	"kahuna/tests/framework"
 	"kahuna/tests/framework/nemesis"
 )
-
-// previousCommit is the commit of the release from which a rolling upgrade must work.
-const previousCommit = "fc2b3c67"
 
 func maintenance() []impairment {
 	return []impairment{
@@ -29,18 +22,6 @@ func maintenance() []impairment {
 		}},
 		{name: "a rolling upgrade with a rollback", previous: true, inject: upgradeWithRollback},
 	}
-}
-
-// buildPrevious builds the previous release in dir.
-func buildPrevious(dir string) (string, error) {
-	if err := exec.Command("git", "cat-file", "-e", previousCommit+"^{commit}").Run(); err != nil {
-		return "", fmt.Errorf("commit %s is not in this clone: %w", previousCommit, err)
-	}
-	sources := filepath.Join(dir, "sources")
-	if err := framework.Export(context.Background(), root, previousCommit, sources); err != nil {
-		return "", err
-	}
-	return framework.Build(sources, dir)
 }
 
 // upgradeWithRollback also breaks a link before the upgrade is finalized, and slows a disk afterwards.

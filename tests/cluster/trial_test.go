@@ -91,7 +91,7 @@ func (row impairment) launch(t *testing.T) *framework.Cluster {
 		o.Args = append(o.Args, args...)
 	}
 	if row.previous {
-		binary, err := buildPrevious(t.TempDir())
+		binary, err := framework.BuildPrevious(root, t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -70,18 +70,19 @@ func (o *operator) history(prefix string, since int64) (all []client.Reply) {
 // cluster is three nodes with one data partition. A node keeps its addresses when it restarts.
 type cluster struct {
 	t       *testing.T
+	binary  string
 	addrs   []string // for clients
 	peers   []string
 	dirs    [3]string
 	servers [3]*framework.Server
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T, binary string) *cluster {
 	free, err := framework.FreeAddrs(6)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, addrs: free[:3], peers: free[3:]}
+	c := &cluster{t: t, binary: binary, addrs: free[:3], peers: free[3:]}
 	for i := range c.servers {
 		c.dirs[i] = t.TempDir()
 		c.start(i)
@@ -95,7 +96,7 @@ func (c *cluster) start(i int) {
 	if i > 0 {
 		args = append(args, "--join", c.peers[0])
 	}
-	c.servers[i] = startServer(c.t, c.dirs[i], args...)
+	c.servers[i] = startBinary(c.t, c.binary, c.dirs[i], args...)
 }
 
 // awaitHealthy waits until every partition has three voters that are up to date.

@@ -29,7 +29,7 @@ func startSuite(t *testing.T) suite {
 		go pythons()
 		go nodes()
 	}
-	k := suite{cluster: startCluster(t), agents: startAgents(t)}
+	k := suite{cluster: startCluster(t, program), agents: startAgents(t)}
 	k.crowd = startCrowd(t, k.cluster, k.agents)
 	k.crowd.awaitProgress(k.agents)
 	return k
@@ -54,7 +54,7 @@ func TestConformance(t *testing.T) {
 		run  func(*scenario)
 	}{
 		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
-		{{"LongWait", longWait}, {"Election", election}},
+		{{"LongWait", longWait}, {"Election", election}, {"KeptWatch", keptWatch}, {"StalledConsumer", stalledConsumer}},
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
 		{{"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
 		{{"CutOff", cutOff}},

@@ -210,6 +210,7 @@ func slowWatch(s *scenario) {
 	watch := s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID
 	s.operator.do("KDEL", prefix+"before")
 	first := s.do(request{Op: "pull", On: watch, Count: 1}).Value
+	s.awaitWatches(p, 0)
 
 	var writes [][]string
 	for i := range commits {
@@ -239,6 +240,7 @@ func slowWatch(s *scenario) {
 	s.expect(request{Op: "pull", On: resumed, Count: 1}, want[commits/2+1])
 
 	// A cluster keeps at least ten minutes of history, so the proxy gives the reply for a later time.
+	s.awaitWatches(p, 0)
 	page = p.intercept("KWATCH ADD")
 	behind := s.agent.start(request{Op: "pull", On: watch, Count: 1})
 	s.caught(page).reject("ERR the history after " + at + " was collected: SINCE is too old")

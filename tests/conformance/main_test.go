@@ -187,11 +187,17 @@ func (in installation) copy(t *testing.T, file string) string {
 // startServer starts a server that is killed when the test ends.
 func startServer(t *testing.T, dir string, args ...string) *framework.Server {
 	t.Helper()
+	return startBinary(t, program, dir, args...)
+}
+
+// startBinary is startServer for any release.
+func startBinary(t *testing.T, binary, dir string, args ...string) *framework.Server {
+	t.Helper()
 	longtest.SkipIfShort(t)
 	if err := framework.NoteSources(root); err != nil {
 		t.Fatal(err)
 	}
-	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: args})
+	s, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: dir, Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -260,6 +260,7 @@ func manyHolds(s *scenario) {
 // olderCluster answers newer options as the releases 1.2.0 and 1.3.0 do, and as a cluster does before its
 // upgrade to 1.3.0 is finalized.
 func olderCluster(s *scenario) {
+	newerOptions := []string{"EXACT", "REPLACE", "KEEP", "WAITED", "PX"}
 	for _, refusal := range []string{"ERR wrong number of arguments for 'unlock' command", "ERR UNLOCK with TOKEN requires cluster version 4"} {
 		c, p := s.connectByProxy()
 		renewals := make(chan command, 1)
@@ -271,7 +272,7 @@ func olderCluster(s *scenario) {
 			case slices.Contains(c.args, "TOKEN"):
 				c.reject(refusal)
 				return false
-			case slices.Contains(c.args, "EXACT"), slices.Contains(c.args, "REPLACE"), slices.Contains(c.args, "KEEP"), slices.Contains(c.args, "WAITED"):
+			case slices.ContainsFunc(c.args, func(arg string) bool { return slices.Contains(newerOptions, arg) }):
 				c.reject("ERR syntax error")
 				return false
 			case c.args[0] == "LOCKEXTEND" && len(renewals) == 0:
@@ -293,5 +294,6 @@ func olderCluster(s *scenario) {
 		s.operator.do("KSET", name+"-other", "not the election")
 		s.operator.do("KSET", name, "leader")
 		s.expect(observer, "leader")
+		s.expect(request{Op: "next", On: c, Name: name}, "1")
 	}
 }

@@ -148,6 +148,16 @@ func (p *proxy) connections() int {
 	return len(p.links)
 }
 
+// localAddrs returns the addresses that the servers see.
+func (p *proxy) localAddrs() (addrs []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, server := range p.links {
+		addrs = append(addrs, server.LocalAddr().String())
+	}
+	return addrs
+}
+
 func (p *proxy) forwards(c command) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

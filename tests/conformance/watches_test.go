@@ -2,8 +2,11 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -12,6 +15,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/tests/checker"
+	"kahuna/tests/framework"
 )
 
 const watchCount = 200
@@ -20,8 +24,93 @@ func TestManyWatches(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	longtest.SkipIfShort(t)
 	t.Parallel()
-	c := startCluster(t)
+	c := startCluster(t, program)
 	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, startAgents(t))
+}
+
+func TestManyWatchesOnThePreviousRelease(t *testing.T) {
+	longtest.Need(t, "git")
+	t.Parallel()
+	previous, err := framework.BuildPrevious(root, t.TempDir())
+	if errors.Is(err, framework.ErrNoCommit) {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := startCluster(t, previous)
+	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, startAgents(t))
+}
+
+// keptWatch checks that a watch stays in the server after its page.
+func keptWatch(s *scenario) {
+	const commits = 20
+	c, p := s.connectByProxy()
+	var adds, reads atomic.Int64
+	p.setFilter(func(c command) bool {
+		if c.args[0] == "KWATCH" && c.args[1] == "ADD" {
+			adds.Add(1)
+		}
+		if c.args[0] == "KWATCH" && c.args[1] == "READ" {
+			reads.Add(1)
+		}
+		return true
+	})
+	prefix, since := s.name(""), s.operator.do("TIMESTAMP").Int
+	watch := s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID
+	pull := s.agent.start(request{Op: "pull", On: watch, Count: commits})
+	for i := range int64(commits) { // Each commit has a page of its own.
+		s.until("the client reads again", func() bool { return reads.Load() > i })
+		s.operator.do("KSET", prefix+"key", fmt.Sprint(i))
+	}
+	if got, want := s.await(pull, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
+		s.Fatalf("the watch reported\n%s\nwant\n%s", got, want)
+	}
+	if adds.Load() > commits/2 { // A consumer that the machine delays is added again.
+		s.stalled("%d commits took %d ADDs", commits, adds.Load())
+	}
+}
+
+// stalledConsumer checks that the server soon has no watch for a consumer that stalls, that another watch goes on
+// meanwhile, and that neither misses a commit.
+func stalledConsumer(s *scenario) {
+	const commits = 30
+	c, p := s.connectByProxy()
+	prefix, since := s.name(""), s.operator.do("TIMESTAMP").Int
+	stalled := s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID
+	other := s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID
+	first := s.agent.start(request{Op: "pull", On: stalled, Count: 1})
+	all := s.agent.start(request{Op: "pull", On: other, Count: commits + 1})
+	s.awaitWatches(p, 2)
+	for i := range commits {
+		s.operator.do("KSET", prefix+"key", fmt.Sprint(i))
+	}
+	s.await(first, "")
+	s.awaitWatches(p, 1)
+	s.operator.do("KSET", prefix+"key", "last")
+	want := s.commitsSince(prefix, since)
+	if got := s.await(all, "").Value; got != strings.Join(want, "\n") {
+		s.Fatalf("the other watch reported\n%s\nwant\n%s", got, strings.Join(want, "\n"))
+	}
+	s.expect(request{Op: "pull", On: stalled, Count: commits}, strings.Join(want[1:], "\n"))
+	s.awaitWatches(p, 0)
+}
+
+// awaitWatches waits until the connections of a proxy have a number of watches.
+func (s *scenario) awaitWatches(p *proxy, want int) {
+	s.Helper()
+	s.until(fmt.Sprintf("the server has %d watches of the client", want), func() bool {
+		total, ours, list := 0, p.localAddrs(), clientList(s.addrs[0])
+		for line := range strings.Lines(list) {
+			var watches int
+			_, rest, _ := strings.Cut(line, " kwatch=")
+			fmt.Sscan(rest, &watches)
+			if slices.ContainsFunc(ours, func(addr string) bool { return strings.Contains(line, " addr="+addr+" ") }) {
+				total += watches
+			}
+		}
+		return list != "" && total == want
+	})
 }
 
 // killFreezeSplit kills the node of the watches, and freezes the one to which they have moved. Both lead at the time.

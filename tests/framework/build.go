@@ -8,6 +8,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -111,4 +112,22 @@ func NoteSources(root string) error {
 		}
 		return err
 	})
+}
+
+// previousCommit is the commit of the release from which a rolling upgrade must work.
+const previousCommit = "fc2b3c67"
+
+// ErrNoCommit means that the repository lacks the history of a release.
+var ErrNoCommit = errors.New("the commit is not in this clone")
+
+// BuildPrevious builds the previous release in dir, from the history of the repository at root.
+func BuildPrevious(root, dir string) (string, error) {
+	if err := exec.Command("git", "-C", root, "cat-file", "-e", previousCommit+"^{commit}").Run(); err != nil {
+		return "", fmt.Errorf("%w: %s: %w", ErrNoCommit, previousCommit, err)
+	}
+	sources := filepath.Join(dir, "sources")
+	if err := Export(context.Background(), root, previousCommit, sources); err != nil {
+		return "", err
+	}
+	return Build(sources, dir)
 }
