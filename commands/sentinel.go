@@ -42,15 +42,9 @@ func NewSentinel(h *Handler, nodeID string, await func(context.Context) *sentine
 	return s
 }
 
-// Subscribers returns the kinds of the clients that have a subscription.
-func (s *Sentinel) Subscribers() sentinel.Subscribers {
-	all := sentinel.NoSubscribers
-	for _, client := range s.clients.all() {
-		if client.pubsub.total() > 0 {
-			all |= client.subscriberKind()
-		}
-	}
-	return all
+// HasSubscribers reports whether a client has a subscription.
+func (s *Sentinel) HasSubscribers() bool {
+	return slices.ContainsFunc(s.clients.all(), func(c *Session) bool { return c.pubsub.total() > 0 })
 }
 
 // Announce publishes a switch of the master.

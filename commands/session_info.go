@@ -21,7 +21,6 @@ type clientInfo struct {
 	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
 	watches atomic.Int32
 
-	beganWithHello atomic.Bool            // see detectLibrary
 	sentLowerCase  atomic.Bool            // see detectLibrary
 	refusedLibrary atomic.Pointer[string] // see noteRefusal
 

@@ -4,8 +4,6 @@ import (
 	"strings"
 
 	"kahuna/commands/command"
-	"kahuna/internal/cluster/sentinel"
-	"kahuna/internal/redis/pubsub"
 )
 
 // A library that times out may send its write again, and the protocol does not carry its timeout. So a library waits out
@@ -21,46 +19,7 @@ func getsGrace(library string) bool {
 	return library == "redis-py(kahuna)"
 }
 
-// resendsAtSwitch reports whether a library may repeat its running commands when the Sentinels announce a switch. ioredis
-// does that with its failoverDetector, and go-redis has no name before version 9.
-func resendsAtSwitch(library string) bool {
-	switch baseLibrary(library) {
-	case "go-redis", "node-redis", "ioredis", "":
-		return !isOwnClient(library)
-	}
-	return false
-}
-
-// readsRepliesAtSwitch reports whether a library still reads its replies after an announcement, and so needs no pause.
-//
-// ioredis reads for 2 s. A pause would make it fail each pipeline that has only some of its replies. node-redis sends
-// nothing more, and reads until it has asked a Sentinel again. A paused write could resume just then, and be repeated.
-func readsRepliesAtSwitch(library string) bool {
-	base := baseLibrary(library)
-	return base == "ioredis" || base == "node-redis"
-}
-
-// subscriberKind classifies a subscriber of the Sentinel port. An option can suppress the name of node-redis, but that
-// library subscribes only to patterns, whereas go-redis subscribes to channels. Any goroutine may call it.
-func (s *Session) subscriberKind() sentinel.Subscribers {
-	library := baseLibrary(s.info.library())
-	hasOnlyPatterns := s.pubsub.counts[pubsub.Channel].Load() == 0
-	switch {
-	case library == "node-redis", library == "" && hasOnlyPatterns:
-		return sentinel.LingeringSubscriber
-	case library == "":
-		return sentinel.UnnamedSubscriber
-	}
-	return sentinel.NamedSubscriber
-}
-
 func isGoRedis(library string) bool { return baseLibrary(library) == "go-redis" }
-
-// isAnonymous reports whether the client has no name and cannot be go-redis 9. An option can suppress the name of that
-// library, but it always begins with HELLO in lower case. Any goroutine may call it.
-func (s *Session) isAnonymous() bool {
-	return s.declaredLibrary() == "" && !s.info.beganWithHello.Load()
-}
 
 // declaredLibrary returns the name that the client has sent with CLIENT SETINFO, even if its user may not run that
 // command. Any goroutine may call it.
@@ -120,6 +79,5 @@ func (s *Session) detectLibrary(command []byte) {
 	}
 	if string(command) == "HELLO" || string(command) == "PING" || isLowerCase {
 		s.noteLibrary("")
-		s.info.beganWithHello.Store(string(command) == "hello")
 	}
 }

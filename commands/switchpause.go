@@ -8,7 +8,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/clock"
-	"kahuna/internal/cluster/sentinel"
 )
 
 // When the Sentinels announce a switch, go-redis closes its connections to the former master, and sends their running
@@ -44,14 +43,6 @@ type switchPause struct {
 	pause
 	// switched is set once the switch of the last pause has been announced.
 	switched atomic.Bool
-	// subscribers returns the subscribers of the last pause. It is nil before the first.
-	subscribers atomic.Pointer[func() sentinel.Subscribers]
-}
-
-// has reports whether the last pause has seen a kind of subscriber.
-func (p *switchPause) has(kind sentinel.Subscribers) bool {
-	subscribers := p.subscribers.Load()
-	return subscribers != nil && (*subscribers)().Has(kind)
 }
 
 // writingPipeline numbers the pipelines of a session that write. Only the connection's goroutine changes it.
@@ -75,7 +66,7 @@ type runningPipelines map[*Session]uint64
 func (h *Handler) runningPipelines(except runningPipelines) runningPipelines {
 	all := runningPipelines{}
 	for _, s := range h.clients.all() {
-		if n := s.pipeline.running.Load(); n != 0 && n != except[s] && s.mayResendAtSwitch() {
+		if n := s.pipeline.running.Load(); n != 0 && n != except[s] && s.switchRule() != ignoreWrites {
 			all[s] = n
 		}
 	}
@@ -94,25 +85,10 @@ func (all runningPipelines) await(ctx context.Context) {
 	}
 }
 
-// awaitPipelines waits for the running pipelines, other than those in except, and returns how many have not finished.
-// It waits once more if a new subscriber has widened the pause meanwhile.
-func (h *Handler) awaitPipelines(ctx context.Context, except runningPipelines) (overdue int) {
-	for {
-		hadUnnamed := h.switchPause.has(sentinel.UnnamedSubscriber)
-		running := h.runningPipelines(except)
-		running.await(ctx)
-		clock.Pause(ctx, settleTime)
-		if h.switchPause.has(sentinel.UnnamedSubscriber) == hadUnnamed {
-			return len(running)
-		}
-	}
-}
-
 // PauseForSwitch calls switchMaster while no write runs, and gives the clients switchTime to leave. It returns when the
-// paused writes have ended. The set of subscribers may grow meanwhile. ctx must have a deadline, and calls must not overlap.
-func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentinel.Subscribers, switchMaster func(context.Context), switchTime time.Duration) {
+// paused writes have ended. ctx must have a deadline, and calls must not overlap.
+func (h *Handler) PauseForSwitch(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration) {
 	p := h.switchPause
-	p.subscribers.Store(&subscribers)
 	deadline, _ := ctx.Deadline()
 	waiting, cancel := context.WithDeadline(ctx, deadline.Add(-switchReserve))
 	defer cancel()
@@ -123,12 +99,15 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 	p.switched.Store(false)
 	began := time.Now()
 	p.begin(h.Now(), h.Now().Add(pauseMax), false)
-	overdue := h.awaitPipelines(waiting, slow)
+	overdue := h.runningPipelines(slow)
+	overdue.await(waiting)
+	clock.Pause(ctx, settleTime)
 	unfinished := h.runningPipelines(nil)
 	for s := range unfinished {
 		s.Work.Writer.ExpectResend()
 	}
-	if len(slow)+overdue > 0 && len(unfinished) > 0 {
+	gaveUp := len(slow) > 0 || len(overdue) > 0
+	if gaveUp && len(unfinished) > 0 {
 		h.log.Warn().Int("connections", len(unfinished)).Msg("switching the Sentinel master although writes are still running; their libraries may repeat them")
 	}
 	switchMaster(ctx)
@@ -145,24 +124,38 @@ func (h *Handler) PauseForSwitch(ctx context.Context, subscribers func() sentine
 	clock.Pause(ctx, settleTime) // The commands behind them begin.
 }
 
-// mayResendAtSwitch reports whether the client can be a library that repeats its writes at a switch.
-// Any goroutine may call it.
-func (s *Session) mayResendAtSwitch() bool {
-	// A pause harms other unnamed libraries: Redisson drops its paused commands when it polls the Sentinels.
-	mayBeGoRedis8 := s.info.sentLowerCase.Load() && s.h.switchPause.has(sentinel.UnnamedSubscriber)
-	if s.isAnonymous() && !mayBeGoRedis8 {
-		return false
+// switchRule is what a master does with the writes of a connection at a planned switch.
+// docs/internals/cluster.md has the reasons for each library.
+type switchRule int
+
+const (
+	ignoreWrites switchRule = iota // The library does not act on the announcement.
+	awaitWrites                    // The library reads its replies for a short time after the announcement.
+	pauseWrites                    // The library can be go-redis. The master also waits for its running writes.
+)
+
+// switchRule returns the rule for the session, which depends on no other client. Any goroutine may call it.
+func (s *Session) switchRule() switchRule {
+	library := s.declaredLibrary()
+	isLocal := s.admission.s == nil
+	if isLocal || s.Conn.Cluster || isOwnClient(library) {
+		return ignoreWrites
 	}
-	local := s.admission.s == nil
-	return !local && !s.Conn.Cluster && resendsAtSwitch(s.declaredLibrary())
+	switch baseLibrary(library) {
+	case "go-redis":
+		return pauseWrites
+	case "ioredis", "node-redis":
+		return awaitWrites
+	case "":
+		if s.info.sentLowerCase.Load() { // go-redis has no name before version 9, and an option can suppress it.
+			return pauseWrites
+		}
+	}
+	return ignoreWrites
 }
 
-// needsSwitchPause reports whether the current pause applies to the session's writes. The pause protects go-redis, but
-// can make node-redis repeat a write. So an anonymous connection that can be either is not paused.
-func (s *Session) needsSwitchPause() bool {
-	mayBeNodeRedis := s.isAnonymous() && s.h.switchPause.has(sentinel.LingeringSubscriber)
-	return s.mayResendAtSwitch() && !readsRepliesAtSwitch(s.declaredLibrary()) && !mayBeNodeRedis && !s.sentInline()
-}
+// needsSwitchPause reports whether a switch pauses the session's writes.
+func (s *Session) needsSwitchPause() bool { return s.switchRule() == pauseWrites && !s.sentInline() }
 
 // beginsWriting reports whether a command can change data in a way that a repetition of its pipeline would double.
 func (s *Session) beginsWriting(x *execution, row *command.Row) bool {

@@ -36,7 +36,7 @@ func (k *kahunaNode) startFailover(ports *ports, h *commands.Sentinel) {
 		if membership.Loopback(ports.client.Addr().String()) && !membership.Loopback(ports.sentinel.Addr().String()) && cfg.AdvertisePort == 0 {
 			k.log.Warn().Str("listen", cfg.Listen).Msg("remote Sentinel clients cannot reach this node as their master; set listen to an address that they can reach")
 		}
-		deps.OnSwitch, deps.Subscribers, deps.PauseWrites = h.Announce, h.Subscribers, k.handler.Load().PauseForSwitch
+		deps.OnSwitch, deps.HasSubscribers, deps.PauseWrites = h.Announce, h.HasSubscribers, k.handler.Load().PauseForSwitch
 		port = &sentinelPort{k: k, handler: h, listen: ports.reopenSentinel}
 		port.failures = k.log.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute})
 	}

@@ -15,7 +15,6 @@ import (
 
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
-	"kahuna/internal/cluster/sentinel"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/redis/resp"
 	"kahuna/raftgroup/simnet"
@@ -162,54 +161,40 @@ func TestSwitchKnowsALibraryThatMayNotNameItself(t *testing.T) {
 	}
 }
 
-// A node that does not answer can have subscribers of go-redis and of node-redis.
+// A node that does not answer can have subscribers.
 func TestSwitchPausesOnlyIfThereMayBeSubscribers(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	for _, answers := range []bool{true, false} {
 		withMaster(t, time.Millisecond, func(s *simulated) {
 			s.dialSentinel(2).do(askMaster)
 			s.Net.SetTap(func(r simnet.Request) bool { return !answers && rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
-			took := s.slowestDuringStop("CLIENT SETINFO LIB-NAME go-redis;incr named", "incr unnamed")
-			if paused := took[0] > 100*time.Millisecond; paused == answers || took[1] > 100*time.Millisecond {
-				s.t.Errorf("the other nodes answer: %v; the writes took %v", answers, took)
+			for _, took := range s.slowestDuringStop("CLIENT SETINFO LIB-NAME go-redis;incr named", "incr unnamed") {
+				if paused := took > 100*time.Millisecond; paused == answers {
+					s.t.Errorf("the other nodes answer: %v; a write took %v", answers, took)
+				}
 			}
 		})
 	}
 }
 
-// go-redis 8 sends no name, and its commands in lower case. A program can do the same with node-redis and disableClientInfo.
-// Redisson, Jedis 3 and redis-py 4 send no name either, but use upper case.
-func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
-	const (
-		goRedis8         = "subscribe +switch-master"
-		goRedis9         = "CLIENT SETINFO LIB-NAME go-redis(,go1.26);" + goRedis8
-		ioredis          = "CLIENT SETINFO LIB-NAME ioredis;" + goRedis8
-		unnamedNodeRedis = "PSUBSCRIBE switch-master [-+]sdown"
-		nodeRedis        = "CLIENT SETINFO LIB-NAME node-redis;" + unnamedNodeRedis
-		lettuce          = "CLIENT SETINFO LIB-NAME Lettuce;PSUBSCRIBE *"
-	)
-	for name, c := range map[string]struct {
-		subscribers     map[int]string // by node
-		pausesAnonymous bool
-	}{
-		"go-redis 9 and ioredis":            {map[int]string{0: ioredis, 2: goRedis9}, false},
-		"node-redis":                        {map[int]string{2: nodeRedis}, false},
-		"unnamed node-redis":                {map[int]string{2: unnamedNodeRedis}, false},
-		"go-redis 8 at another node":        {map[int]string{0: goRedis9, 1: goRedis8, 2: lettuce}, true},
-		"go-redis 8 and node-redis":         {map[int]string{0: goRedis8, 2: nodeRedis}, false},
-		"go-redis 8 and unnamed node-redis": {map[int]string{1: unnamedNodeRedis, 2: goRedis8}, false},
+// go-redis 8 sends no name, and its commands in lower case. Redisson, Jedis 3 and redis-py 4 send no name either, but use upper case.
+func TestOtherSubscribersDoNotChangeWhoIsPaused(t *testing.T) {
+	const goRedis8 = "subscribe +switch-master"
+	for name, subscribers := range map[string]map[int]string{ // by node
+		"go-redis 9":                  {2: "CLIENT SETINFO LIB-NAME go-redis(,go1.26);" + goRedis8},
+		"go-redis 8 and PSUBSCRIBE *": {1: goRedis8, 2: "PSUBSCRIBE *"},
+		"go-redis 8 and node-redis":   {2: goRedis8, 0: "CLIENT SETINFO LIB-NAME node-redis;PSUBSCRIBE [-+]sdown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMaster(t, time.Millisecond, func(s *simulated) {
-				s.dialSentinel(0).do(askMaster) // It has no name, but does not subscribe.
-				for node, script := range c.subscribers {
+				for node, script := range subscribers {
 					events := s.dialSentinel(node)
 					events.do(strings.Split(script, ";")...)
 					go io.Copy(io.Discard, events.in)
 				}
 				wantsPause := map[string]bool{
-					"incr lower":            c.pausesAnonymous,
-					"PING;get k;INCR mixed": c.pausesAnonymous,
+					"incr lower":            true,
+					"PING;get k;INCR mixed": true,
 					"INCR upper":            false,
 					"PING;INCR pinged":      false,
 					"HELLO 2;INCR greeted":  false,
@@ -227,7 +212,8 @@ func TestSubscribersDecideWhichUnnamedConnectionsArePaused(t *testing.T) {
 	}
 }
 
-// Like node-redis, each client sends nothing after the announcement, and closes its connection some time later.
+// Like node-redis, each client sends nothing after the announcement, and closes its connection some time later. Each has
+// either its name or upper case, as node-redis has unless a program changes both.
 func TestSwitchLeavesNoWriteOfALingeringClientUnanswered(t *testing.T) {
 	withMaster(t, 5*time.Millisecond, func(s *simulated) {
 		switched := s.onSwitch(1)
@@ -236,7 +222,11 @@ func TestSwitchLeavesNoWriteOfALingeringClientUnanswered(t *testing.T) {
 		go io.Copy(io.Discard, events.in)
 		var writers sync.WaitGroup
 		for lingers := 100 * time.Millisecond; lingers < 400*time.Millisecond; lingers += 5 * time.Millisecond {
-			c, key := s.dial(0), fmt.Sprint("k", lingers)
+			c, key, incr := s.dial(0), fmt.Sprint("k", lingers), "INCR "
+			if lingers%(10*time.Millisecond) == 0 {
+				c.do("CLIENT SETINFO LIB-NAME node-redis")
+				incr = "incr "
+			}
 			var announced atomic.Bool
 			writers.Go(func() {
 				<-switched
@@ -246,7 +236,7 @@ func TestSwitchLeavesNoWriteOfALingeringClientUnanswered(t *testing.T) {
 			})
 			writers.Go(func() {
 				completed := 0
-				for !announced.Load() && firstError(c.try("incr " + key)[0]) == "" {
+				for !announced.Load() && firstError(c.try(incr + key)[0]) == "" {
 					completed++
 				}
 				time.Sleep(2 * time.Second)
@@ -370,10 +360,10 @@ func TestSwitchDoesNotWaitForAnEndlessPipeline(t *testing.T) {
 	})
 }
 
-func TestSwitchWaitsOnlyForPipelinesThatASubscriberCanRepeat(t *testing.T) {
+func TestSwitchDoesNotWaitForAnUnnamedClientWithUpperCase(t *testing.T) {
 	withMaster(t, time.Millisecond, func(s *simulated) {
 		s.subscribeAsGoRedis(2)
-		stalled := s.keep(0, "ping")
+		stalled := s.keep(0, "PING")
 		fmt.Fprint(stalled, "INCR stalled\r\nINCR")
 		stalled.wantNext("1")
 		began := time.Now()
@@ -421,9 +411,9 @@ func (s *simulated) beginPipeline(d time.Duration) {
 }
 
 // The master waits for one pipeline of go-redis 9 until 300 ms, and pauses writes while it waits for another until 600 ms.
-// A client like go-redis 8 starts in one of these waits. Its first write waits for a second behind a hung transaction.
+// A client like go-redis 8 starts in one of these waits. Its first write, unless it is paused, waits for a second behind a hung transaction.
 func TestSwitchCoversALateSubscriber(t *testing.T) {
-	for _, starts := range []time.Duration{200 * time.Millisecond, 450 * time.Millisecond} {
+	for starts, wantsPause := range map[time.Duration]bool{200 * time.Millisecond: false, 450 * time.Millisecond: true} {
 		for _, node := range []int{0, 2} {
 			withMaster(t, time.Millisecond, func(s *simulated) {
 				s.subscribeAsGoRedis(2)
@@ -435,26 +425,13 @@ func TestSwitchCoversALateSubscriber(t *testing.T) {
 				time.Sleep(starts - 100*time.Millisecond)
 				completed := s.repeatUntilSwitch(s.onSwitch(node), "incr k")
 				time.Sleep(5 * time.Second)
-				if completed == 0 {
-					s.t.Errorf("the switch did not wait for a write that began after %v", starts)
+				if paused := completed == 0; paused != wantsPause {
+					s.t.Errorf("a client that began after %v has completed %d writes", starts, completed)
 				}
-				s.dial(1).want(completed, "GET k")
+				s.dial(1).want(completed, "INCRBY k 0")
 			})
 		}
 	}
-}
-
-func TestLateAnswerDoesNotWidenThePause(t *testing.T) {
-	withMaster(t, time.Millisecond, func(s *simulated) {
-		s.subscribeAsGoRedis(2)
-		s.beginPipeline(time.Second)
-		time.AfterFunc(100*time.Millisecond, func() {
-			s.Net.SetTap(func(r simnet.Request) bool { return rpc.Kind(r.Body[0]) == rpc.SentinelSubscribers })
-		})
-		if took := s.slowestDuringStop("incr k")[0]; took > 100*time.Millisecond {
-			s.t.Errorf("a write took %v", took)
-		}
-	})
 }
 
 func TestPausedWriteSurvivesRoundTripsOf50ms(t *testing.T) {
@@ -497,8 +474,7 @@ func TestWritesOutlastASlowSwitch(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 		defer cancel()
-		unnamed := func() sentinel.Subscribers { return sentinel.UnnamedSubscriber }
-		s.servers[0].handler.Load().PauseForSwitch(ctx, unnamed, slowSwitch, 250*time.Millisecond)
+		s.servers[0].handler.Load().PauseForSwitch(ctx, slowSwitch, 250*time.Millisecond)
 		if n := unanswered.Load(); n > 0 {
 			s.t.Errorf("%d writes have no reply after the handover", n)
 		}

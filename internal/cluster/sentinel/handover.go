@@ -83,11 +83,7 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 			_ = s.write(ctx, r, version)
 		}
 	}
-	subscribers := NoSubscribers
-	if s.deps.PauseWrites != nil {
-		subscribers = s.clusterSubscribers(ctx, r, allSubscribers)
-	}
-	if subscribers == NoSubscribers {
+	if s.deps.PauseWrites == nil || !s.mayHaveSubscribers(ctx, r) {
 		switchMaster(ctx)
 		clock.Pause(ctx, switchTime)
 		return
@@ -96,9 +92,7 @@ func (s *Service) handOver(parent context.Context, own fitness, replaceable *ato
 	if end, stopping := parent.Deadline(); stopping {
 		limit = min(limit, time.Until(end)*2/3) // The rest is for the commands that run when the node closes.
 	}
-	var following sync.WaitGroup
-	defer following.Wait()
 	paused, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
-	s.deps.PauseWrites(paused, s.followSubscribers(paused, r, subscribers, &following), switchMaster, switchTime)
+	s.deps.PauseWrites(paused, switchMaster, switchTime)
 }

@@ -75,10 +75,10 @@ type Deps struct {
 	Serving func() bool
 	// OnSwitch receives the old and the new address of the master. It must not block.
 	OnSwitch func(from, to string)
-	// Subscribers returns the subscribers of the Sentinel port. It is nil without that port.
-	Subscribers func() Subscribers
+	// HasSubscribers reports whether a client subscribes at the Sentinel port. It is nil without that port.
+	HasSubscribers func() bool
 	// PauseWrites calls switchMaster and waits for switchTime, while no repeatable write runs. It is nil without a Sentinel port.
-	PauseWrites func(ctx context.Context, subscribers func() Subscribers, switchMaster func(context.Context), switchTime time.Duration)
+	PauseWrites func(ctx context.Context, switchMaster func(context.Context), switchTime time.Duration)
 }
 
 // Service runs on every node, because a node without a Sentinel port can lead the meta group.
@@ -101,7 +101,7 @@ type Service struct {
 func New(endpoint *rpc.Endpoint) *Service {
 	s := &Service{endpoint: endpoint, handingOver: make(chan struct{}, 1)}
 	fitnessRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.reportedFitness()), nil })
-	subscribersRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return rpc.Uint(s.localSubscribers()), nil })
+	subscribersRPC.Handle(endpoint, func(context.Context, rpc.Empty) (rpc.Uint, error) { return s.reportedSubscribers(), nil })
 	return s
 }
 

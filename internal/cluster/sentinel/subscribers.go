@@ -6,66 +6,38 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
 	"kahuna/internal/net/rpc"
 )
 
-// Subscribers is a set of the kinds of clients that receive the announcement of a switch. Nodes exchange these values.
-type Subscribers uint64
+// subscribersTimeout limits the question for subscribers. It covers a round trip between distant sites.
+const subscribersTimeout = 300 * time.Millisecond
 
+// A node answers subscribersRPC with one of these values, and a master takes any but noSubscribers to mean that there are some.
+// Release 1.8.0 exchanges a set of bits, one for each kind of subscriber.
 const (
-	// NamedSubscriber has named its library, so the master recognizes its connections.
-	NamedSubscriber Subscribers = 1 << iota
-	// UnnamedSubscriber may close any connection without a name at the announcement, and repeat its writes.
-	UnnamedSubscriber
-	// LingeringSubscriber closes its connections some round trips after the announcement, and repeats their writes.
-	// They may lack a name. A paused write could resume just before the close, and so be applied twice.
-	LingeringSubscriber
-
-	// NoSubscribers means that no client receives the announcement.
-	NoSubscribers  Subscribers = 0
-	allSubscribers             = NamedSubscriber | UnnamedSubscriber | LingeringSubscriber
-)
-
-// Has reports whether the set contains a kind.
-func (s Subscribers) Has(kind Subscribers) bool { return s&kind != 0 }
-
-const (
-	// subscribersTimeout limits the question for subscribers. It covers a round trip between distant sites.
-	subscribersTimeout = 300 * time.Millisecond
-	// subscribersPoll is the pause between two such questions during a handover.
-	subscribersPoll = 20 * time.Millisecond
+	noSubscribers rpc.Uint = 0
+	// someSubscribers is the bit that makes a master of 1.8.0 pause the same connections as this release.
+	someSubscribers rpc.Uint = 2
 )
 
 // Late copy: it only reads.
 var subscribersRPC = rpc.NewMethod[rpc.Empty, rpc.Uint](rpc.SentinelSubscribers)
 
-// localSubscribers returns the subscribers of this node's Sentinel port.
-func (s *Service) localSubscribers() Subscribers {
-	if s.current.Load() == nil || s.deps.Subscribers == nil { // Before Start, current is nil.
-		return NoSubscribers
+// reportedSubscribers returns this node's answer to subscribersRPC.
+func (s *Service) reportedSubscribers() rpc.Uint {
+	if s.current.Load() == nil { // Before Start, current is nil.
+		return noSubscribers
 	}
-	return s.deps.Subscribers()
+	if s.deps.HasSubscribers != nil && s.deps.HasSubscribers() {
+		return someSubscribers
+	}
+	return noSubscribers
 }
 
-// followSubscribers returns a function that reports all subscribers so far, starting from first. A client can subscribe
-// while the master waits for running writes, so this node asks again until ctx ends.
-func (s *Service) followSubscribers(ctx context.Context, r Record, first Subscribers, group *sync.WaitGroup) func() Subscribers {
-	var seen atomic.Uint64
-	seen.Store(uint64(first))
-	current := func() Subscribers { return Subscribers(seen.Load()) }
-	group.Go(func() {
-		for current() != allSubscribers && clock.Pause(ctx, subscribersPoll) {
-			seen.Or(uint64(s.clusterSubscribers(ctx, r, NoSubscribers))) // A late answer must not change the pause.
-		}
-	})
-	return current
-}
-
-// clusterSubscribers returns the subscribers of all Sentinel ports. It assumes the set unanswered for a node that gives
-// no answer, as one before release 1.8.0.
-func (s *Service) clusterSubscribers(ctx context.Context, r Record, unanswered Subscribers) Subscribers {
-	var all atomic.Uint64
+// mayHaveSubscribers reports whether any Sentinel port has a subscriber. It assumes one at a reachable node that gives
+// no answer, such as a node of release 1.7.0.
+func (s *Service) mayHaveSubscribers(ctx context.Context, r Record) bool {
+	var found atomic.Bool
 	var asking sync.WaitGroup
 	for id := range r.Nodes {
 		if id == s.deps.NodeID || s.deps.Status.Unreachable(id) {
@@ -73,12 +45,11 @@ func (s *Service) clusterSubscribers(ctx context.Context, r Record, unanswered S
 		}
 		asking.Go(func() {
 			answer, err := subscribersRPC.CallWithin(ctx, s.endpoint, id, subscribersTimeout, rpc.Empty{})
-			if err != nil {
-				answer = rpc.Uint(unanswered)
+			if err != nil || answer != noSubscribers {
+				found.Store(true)
 			}
-			all.Or(uint64(answer))
 		})
 	}
 	asking.Wait()
-	return Subscribers(all.Load()) | s.localSubscribers()
+	return found.Load() || s.reportedSubscribers() != noSubscribers
 }

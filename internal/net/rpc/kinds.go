@@ -64,7 +64,7 @@ const (
 	AwaitSettings Kind = 0xb9 // Wait until the node has applied a change of the cluster's settings (settings).
 
 	SentinelFitness     Kind = 0xba // Report how well the node suits as the Sentinel master (sentinel).
-	SentinelSubscribers Kind = 0xbb // Get the kinds of subscribers at the node's Sentinel port (sentinel).
+	SentinelSubscribers Kind = 0xbb // Report whether the node's Sentinel port has subscribers (sentinel).
 
 	ChecksumPropose Kind = 0x7a // Start a comparison of replicas at the leader (consistency).
 	ChecksumGet     Kind = 0x7b // Return a replica's checksum (consistency).
