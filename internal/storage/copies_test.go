@@ -3,9 +3,12 @@ package storage
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	badger "github.com/dgraph-io/badger/v4"
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/op"
@@ -200,6 +203,36 @@ func TestCopiesCatchUpWithAnEarlierRelease(t *testing.T) {
 	if rewritten > 251 { // The compaction may have touched one record.
 		t.Errorf("the pass has written %d copies for 250 new records", rewritten)
 	}
+}
+
+// A forced compaction writes the first key of each table again. Here that is a copy which the pass has just replaced.
+func TestForcedCompactionKeepsTheWritesOfAPass(t *testing.T) {
+	const records, valueBytes = stepRows - 100, 1000 // One step copies them all, and the copies fill a table.
+	o := testOptions(disktest.Dir(t))
+	s := mustOpen(t, o)
+	defer func() { _ = s.Close() }()
+	reopen := func(ignoreCopies bool) {
+		must(t, s.Close())
+		o.IgnoreCopies = ignoreCopies
+		s = mustOpen(t, o)
+	}
+	putRecords(t, s, 0, records, strings.Repeat("o", valueBytes))
+	buildCopies(t, s)
+	forceAndWait(t, s)
+	reopen(true)
+	putRecords(t, s, 0, records, strings.Repeat("n", valueBytes))
+	reopen(false)
+	beginsWithACopy := func(table badger.TableInfo) bool {
+		return table.Level == s.db.Opts().MaxLevels-1 && Kind(table.Left[0]) == KindCopy
+	}
+	if !slices.ContainsFunc(s.db.Tables(), beginsWithACopy) {
+		t.Fatal("no table of the last level begins with a copy")
+	}
+
+	must(t, s.Copies().Step())
+	forceAndWait(t, s)
+	finishPass(t, s)
+	expectListed(t, s, CopiesComplete, records)
 }
 
 func TestListingsBesideWritesPassesAndCompactions(t *testing.T) {
