@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -107,6 +109,40 @@ func TestListingsGoToTheLeadersWhileAReplicaLags(t *testing.T) {
 	})
 }
 
+// The other two nodes commit each write at once, so the listing after it waits for the whole sync of the follower.
+func TestFollowerListsIfItsSyncEndsInTime(t *testing.T) {
+	const rounds = 20
+	for syncTime, wantsServed := range map[time.Duration]bool{19 * time.Millisecond: true, 25 * time.Millisecond: false} {
+		dir := disktest.Dir(t)
+		synctest.Test(t, func(t *testing.T) {
+			var isSlow [3]atomic.Bool
+			c := clustertest.New(t, dir, 3, 1, 1)
+			c.Tune = func(i int, cfg *node.Config) {
+				cfg.KeepLeaders = true
+				cfg.Log.Sync = func(*os.File) error {
+					if isSlow[i].Load() {
+						time.Sleep(syncTime)
+					}
+					return nil
+				}
+			}
+			c.OpenAll()
+			defer c.Close()
+			follower := notLeading(c)
+			isSlow[follower].Store(true)
+			for round := range rounds {
+				time.Sleep(1100 * time.Millisecond) // A failed round must not affect the next one.
+				writeAll(c, c.Leader(1), fmt.Sprint(round))
+				expectListing(t, c, follower, fmt.Sprint(round))
+			}
+			// A sync for another entry can delay a few rounds.
+			if served := followerReads(c, follower); (served > rounds/2) != wantsServed {
+				t.Errorf("with syncs of %v, the follower has served %d of %d listings", syncTime, served, rounds)
+			}
+		})
+	}
+}
+
 // holdApply stops a node's replica of the first partition in the middle of its next entry.
 func holdApply(c *clustertest.Cluster, node int) (release func()) {
 	released := make(chan struct{})
@@ -122,6 +158,30 @@ func TestListingOutlastsALeader(t *testing.T) {
 		writeAll(c, node, "v")
 		c.Net.Isolate(c.PeerAddress((node + 1) % 3))
 		if took := expectListing(t, c, node, "v"); took > 4*time.Second {
+			t.Errorf("the listing took %v", took)
+		}
+	})
+}
+
+// Before version 9, a listing sends one request to each leader for all of its partitions.
+func TestListingAtTheLeadersOutlastsOne(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, dir, 3, 2, 1)
+		c.Version = op.V8
+		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
+		c.OpenAll()
+		defer c.Close()
+		lister := c.AwaitLeader(0)
+		leader := (lister + 1) % 3
+		for _, id := range []uint32{1, 2} {
+			c.Wait(func() error {
+				return c.Nodes[lister].Operator().Lead(t.Context(), id, c.Nodes[leader].Identity().Node())
+			})
+		}
+		writeAll(c, lister, "v")
+		c.Net.Isolate(c.PeerAddress(leader))
+		if took := expectListing(t, c, lister, "v"); took > 2*time.Second {
 			t.Errorf("the listing took %v", took)
 		}
 	})
