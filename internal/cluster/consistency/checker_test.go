@@ -131,6 +131,15 @@ func TestPlantedDifferenceIsRepaired(t *testing.T) {
 	})
 }
 
+// Each node decides by itself whether it keeps copies of its keys in name order.
+func TestCopiesAreNoDifference(t *testing.T) {
+	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
+		c.Do(0, clustertest.Set("a", "1"), clustertest.Set("b", "2"))
+		plant(t, c.Nodes[1], []byte{byte(storage.KindCopy), byte(op.SpaceKey), 'a'}, []byte("copy"))
+		expect(t, c.Nodes[0], 1, consistency.Consistent)
+	})
+}
+
 func TestNothingIsDiscardedWithoutMajority(t *testing.T) {
 	run(t, nil, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(1)
