@@ -1318,9 +1318,39 @@ class Watches(unittest.TestCase):
             self.assertEqual((await anext(watch)).timestamp, 102)
         await self.expect_resumption(watch, server, 102)
 
+    @simulated
+    async def test_a_consumer_that_returns_gets_a_ready_page_at_once(self, client: Client, server: Server) -> None:
+        watch = client.watch("a")
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+        await anext(watch)
+        server.notify("a", 102)
+        await asyncio.sleep(0.001)
+        self.assertEqual((await asyncio.wait_for(anext(watch), 0.001)).timestamp, 102)
+
+    @simulated
+    async def test_several_stalled_consumers_keep_the_connection_open(self, client: Client, server: Server) -> None:
+        watches = [client.watch("a"), client.watch("a")]
+        asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
+        await asyncio.gather(*map(anext, watches))
+        await asyncio.sleep(0.021)
+        self.assertEqual(watched(server), [("first:1", [])])
+
+    @simulated
+    async def test_a_new_connection_has_no_kept_watch(self, client: Client, server: Server) -> None:
+        self.enterContext(mock.patch("kahuna._multiplexer._CONSUMER_TIME", 60))
+        watch = await busy_watch(client, server)
+        await asyncio.sleep(0.001)
+        (ahead,) = client._pool._multiplexer._busy.values()
+        server.keeps = False
+        server.connections[-1].close()
+        await asyncio.sleep(1)
+        asyncio.get_running_loop().call_later(0.5, ahead.pages.append, (b"102", [[102, b"a", 1, b"value"]]))
+        await self.expect_resumption(watch, server, 101)
+        await self.expect_resumption(watch, server, 200)  # a page that follows the old position does not count
+
     async def expect_resumption(self, watch, server: Server, position: int) -> None:
         asyncio.get_running_loop().call_later(1, server.notify, "a", 200)
-        self.assertEqual((await anext(watch)).timestamp, 200)
+        self.assertEqual((await asyncio.wait_for(anext(watch), 2)).timestamp, 200)
         self.assertEqual([add for add in server.received("KWATCH ADD") if "a" in add][-1][-1], str(position))
 
     @simulated
