@@ -18,8 +18,26 @@ import (
 	"kahuna/raftgroup"
 )
 
-// proposer turns queued request batches into log entries and delivers their results. The propose
-// goroutine builds and proposes entries; the complete goroutine waits for them in order.
+// proposer turns queued request batches into log entries and delivers their results. An entry takes these steps:
+//
+//  1. The propose goroutine waits for the appendGate, and takes batches from the queue. Requests that
+//     arrive while the gate is closed thus share the next entry, with its sync and its messages.
+//  2. It makes a draft, which fixes the entry's place in the log. The draft registers with maxReadTimestamp
+//     and gets a ticket, which identifies it there until it has ended.
+//  3. The draft gets its timestamps from the oracle. If the oracle is distant, requestOverlap lets the next
+//     drafts send their requests meanwhile, so that a round trip does not limit the rate of entries.
+//  4. maxReadTimestamp admits these timestamps. If it refuses them, the draft returns to step 3.
+//  5. proposeDraft encodes the batches that have not been withdrawn, closes the gate, and gives the entry to Raft.
+//  6. The complete goroutine waits for the entries in log order. It ends each ticket and delivers the results.
+//
+// Invariants:
+//
+//   - Drafts reach Raft in the order of their tickets, and their timestamps rise in that order.
+//   - No entry has a timestamp at or below that of a read which this leader has already served. That is why a draft
+//     registers before it asks the oracle. In the opposite order, a read at a later timestamp could run in between,
+//     and would find no entry to wait for.
+//   - A batch fails with ErrNotLeader or ErrNoTimestamp only if Raft has never had it. If Raft loses track of an entry,
+//     finishInDoubt looks for its outcome.
 type proposer struct {
 	*core
 	queue     *proposal.Queue

@@ -276,7 +276,7 @@ func (r *Replica) prepare(ctx context.Context) bool {
 	if r.maxRead.raise(ctx, first) != nil {
 		return false
 	}
-	if err := r.locks.LoadLeases(); err != nil {
+	if err := r.locks.LoadTimers(); err != nil {
 		r.fatal(err)
 		return false
 	}

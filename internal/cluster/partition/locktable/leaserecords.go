@@ -39,10 +39,10 @@ type recordTimer struct {
 	pruneAt int32 // the number of attachments at which PruneLease is due
 }
 
-func (e *lease) id() op.LeaseID { return op.LeaseOf([]byte(e.name)) }
+func (e *ttlTimer) id() op.LeaseID { return op.LeaseOf([]byte(e.name)) }
 
 // setRecord updates the timer of a lease from a version of its record.
-func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) error {
+func (l *ttlTimers) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) error {
 	e := l.byHold[key]
 	if rec.Deleted {
 		if e != nil {
@@ -56,7 +56,7 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 		return err
 	}
 	if e == nil {
-		e = &lease{holdKey: key, recordTimer: recordTimer{pruneAt: pruneFrom}}
+		e = &ttlTimer{holdKey: key, recordTimer: recordTimer{pruneAt: pruneFrom}}
 		l.byHold[key] = e
 		l.records++
 		heap.Push(&l.due, e)
@@ -73,7 +73,7 @@ func (l *leases) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) erro
 	return nil
 }
 
-func (l *leases) setSealed(e *lease) {
+func (l *ttlTimers) setSealed(e *ttlTimer) {
 	if !e.sealed && e.waited {
 		l.notify(e.id(), CancelWaiters)
 	}
@@ -81,7 +81,7 @@ func (l *leases) setSealed(e *lease) {
 }
 
 // appendSeal appends the LeaseSeal for a lease that has run out. It passes a sealed one to the node.
-func (l *leases) appendSeal(e *lease, batch fsm.RequestBatch) fsm.RequestBatch {
+func (l *ttlTimers) appendSeal(e *ttlTimer, batch fsm.RequestBatch) fsm.RequestBatch {
 	if e.sealed {
 		l.notify(e.id(), FinishLease)
 		return batch
@@ -91,7 +91,7 @@ func (l *leases) appendSeal(e *lease, batch fsm.RequestBatch) fsm.RequestBatch {
 
 // sealApplied passes a lease that has run out to the node. If an intent was in the way, the node
 // resolves it, so that the next LeaseSeal can succeed.
-func (l *leases) sealApplied(o *op.LeaseSeal, res *op.Result) {
+func (l *ttlTimers) sealApplied(o *op.LeaseSeal, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if res.Done {
@@ -103,7 +103,7 @@ func (l *leases) sealApplied(o *op.LeaseSeal, res *op.Result) {
 }
 
 // counted receives the change of a lease's attachment counter.
-func (l *leases) counted(c *mvcc.Change) {
+func (l *ttlTimers) counted(c *mvcc.Change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.byHold[holdKey{name: string(c.Name.Key), record: true}]
@@ -119,7 +119,7 @@ func (l *leases) counted(c *mvcc.Change) {
 }
 
 // remainingOf replaces the length in the result of a LeaseGet with the remaining time.
-func (l *leases) remainingOf(o *op.LeaseGet, res *op.Result) {
+func (l *ttlTimers) remainingOf(o *op.LeaseGet, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.byHold[recordKey(o.Target())]; e != nil && e.granted == res.TS && !e.sealed {

@@ -1,12 +1,12 @@
-// Package locktable is the leader's side of locks outside the log. It times the leases of a
+// Package locktable is the leader's side of locks outside the log. It times the holds and leases of a
 // partition, and keeps the wait queues of its locks.
 //
 // These invariants hold while a replica leads:
 //
-//  1. A lease expires only through an entry that names its grant. A leader proposes that entry
-//     after leaders have served for the full length of the lease since the grant was proposed, on
-//     their monotonic clocks. A crash, a pause or a clock jump can lengthen a lease but never
-//     shorten it.
+//  1. A hold expires only through an entry that names its grant. A leader proposes that entry
+//     after leaders have served for the full TTL since the grant was proposed, on their monotonic
+//     clocks. A crash, a pause or a clock jump can lengthen a TTL but never shorten it. The same
+//     holds for a lease and its last renewal.
 //  2. Waiters get a lock in order of arrival (see waitTable). The wait queues only decide when a write
 //     is proposed, so losing them with the leader neither releases nor grants a lock.
 //
@@ -66,26 +66,26 @@ type Deps struct {
 	Fatal             func(error)                   // stops the node
 }
 
-// Table holds the lease timers and wait queues of one replica. Writes pass through it, so that a
+// Table holds the timers and wait queues of one replica. Writes pass through it, so that a
 // LockAcquire cannot overtake a waiter and a release passes the lock on in the same entry.
 type Table struct {
 	deps    Deps
-	leases  *leases
+	timers  *ttlTimers
 	waiters *waitTable
 }
 
 // New returns the table of a replica that does not lead.
 func New(deps Deps) *Table {
 	s := &Table{deps: deps}
-	s.leases = newLeases(deps.Clock, deps.Machine.State, deps.Metrics, deps.LeaseDue)
+	s.timers = newTTLTimers(deps.Clock, deps.Machine.State, deps.Metrics, deps.LeaseDue)
 	s.waiters = &waitTable{
 		waits:   &deps.Metrics.LockWait,
 		mono:    deps.Clock.Mono,
 		after:   func(d time.Duration, f func()) { time.AfterFunc(d, f) },
 		pace:    deps.Pace,
 		owns:    deps.Machine.Owns,
-		held:    s.leases.mode,
-		token:   s.leases.token,
+		held:    s.timers.mode,
+		token:   s.timers.token,
 		submit:  deps.Submit,
 		perLock: deps.WaitersPerLock,
 		quota:   cmp.Or(deps.Quota, &WaiterQuota{Max: math.MaxInt64}),
@@ -94,46 +94,46 @@ func New(deps Deps) *Table {
 	return s
 }
 
-// LoadLeases starts the lease timers of a new leader.
-func (s *Table) LoadLeases() error {
+// LoadTimers starts the timers of a new leader.
+func (s *Table) LoadTimers() error {
 	state := s.deps.Machine.State()
-	return s.leases.lead(s.deps.Store, state.From, state.To)
+	return s.timers.lead(s.deps.Store, state.From, state.To)
 }
 
 // Lead starts to accept waiters.
 func (s *Table) Lead() { s.waiters.lead() }
 
-// Follow drops all leases, and fails the waiters with an error.
+// Follow drops all timers, and fails the waiters with an error.
 func (s *Table) Follow(why error) {
 	s.waiters.follow(why)
-	s.leases.follow()
+	s.timers.follow()
 }
 
 // Observe receives the changes that the state machine has applied.
 func (s *Table) Observe(changes []mvcc.Change) {
-	s.leases.observe(changes)
+	s.timers.observe(changes)
 	s.waiters.observe(changes)
 }
 
 // RangeChanged drops the state of locks that have left the partition, and any stale state of those
-// that have joined it. It then loads the leases of a gained range in the background. Until that is
+// that have joined it. It then loads the timers of a gained range in the background. Until that is
 // done, no waiter is accepted there, because the holders of the locks are unknown.
 func (s *Table) RangeChanged(c *fsm.RangeChange) {
 	state := s.deps.Machine.State()
 	from, to, some := c.Gained(&state)
-	gained, load := &span{from, to}, some && s.leases.leads()
+	gained, load := &span{from, to}, some && s.timers.leads()
 	if load {
 		s.waiters.block(gained) // before queues are ended, so that none is created in between
 	}
 	stayed := func(name []byte) bool { return state.Owns(name) && c.Before.Owns(name) }
-	s.leases.narrow(stayed)
+	s.timers.narrow(stayed)
 	s.waiters.narrow(stayed)
 	if !load {
 		return
 	}
 	s.deps.Running.Go(func() {
 		defer s.waiters.unblock(gained)
-		if err := s.leases.load(s.deps.Store, from, to); err != nil {
+		if err := s.timers.load(s.deps.Store, from, to); err != nil {
 			s.deps.Fatal(err)
 		}
 	})
@@ -143,7 +143,7 @@ func (s *Table) RangeChanged(c *fsm.RangeChange) {
 // current holder. If the request releases such a lock, Submit queues the next grants with it.
 //
 // A request that only renews and releases is urgent. The table's own proposals are not. They therefore
-// keep their order, and a renewal overtakes an expiry, so overload can only lengthen a lease.
+// keep their order, and a renewal overtakes an expiry, so overload can only lengthen a TTL.
 func (s *Table) Submit(p *proposal.Pending) error {
 	p.Urgent = !p.Expiry && op.AllUrgent(p.Ops)
 	if s.waiters.count.Load() == 0 {
@@ -162,19 +162,19 @@ func (s *Table) Submit(p *proposal.Pending) error {
 }
 
 // Annotate completes LockInfo results, also inside a Multi, with what only the leader knows: the
-// remaining time of each lease and the number of waiters. It also answers LockQueue.
+// remaining time of each hold and the number of waiters. It also answers LockQueue.
 func (s *Table) Annotate(ops []op.Op, results []op.Result) {
 	for i, o := range ops {
 		res := &results[i]
 		if info, ok := o.(*op.LockInfo); ok && res.Lock != nil {
-			s.leases.remaining(info.Name, res.Lock)
+			s.timers.remaining(info.Name, res.Lock)
 			res.SetWaiters(int64(s.waiters.waiting(info.Name)))
 		} else if queue, ok := o.(*op.LockQueue); ok && res.Status == op.OK {
 			waiters, pendingGrants := s.waiters.list(queue.Name, int(queue.Limit))
 			res.Sub = waiters
 			res.SetPendingGrants(pendingGrants)
 		} else if get, ok := o.(*op.LeaseGet); ok && res.Done {
-			s.leases.remainingOf(get, res)
+			s.timers.remainingOf(get, res)
 		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {
 			s.Annotate(m.Ops, res.Sub)
 		}
@@ -245,7 +245,7 @@ func (s *Table) WaitersFor(name []byte) int { return s.waiters.waiting(name) }
 
 // Held returns the numbers of held locks and of leases if the replica leads, and otherwise zeros.
 func (s *Table) Held() (locks, leases int) {
-	l := s.leases
+	l := s.timers
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.byLock), l.records

@@ -36,7 +36,7 @@ type waitTable struct {
 	after   func(d time.Duration, f func())       // calls f later, on another goroutine
 	owns    func(name []byte) bool                // whether the partition owns the lock, as applied
 	held    func(name []byte) lockMode            // how the lock is held, as applied
-	token   func(name, owner []byte) op.Timestamp // see leases.token
+	token   func(name, owner []byte) op.Timestamp // see ttlTimers.token
 	pace    *pace.Meter
 	perLock int
 	quota   *WaiterQuota
@@ -46,7 +46,7 @@ type waitTable struct {
 	leading bool
 	queues  map[string]*waitQueue
 	lastSeq uint64
-	unready []*span // ranges whose leases are still being loaded
+	unready []*span // ranges whose timers are still being loaded
 	// began is the start of the leadership or of a gained range while FailoverGrantDelay is running, and
 	// longAgo otherwise.
 	began time.Duration

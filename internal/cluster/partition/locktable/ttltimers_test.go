@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/mvcc"
+	"kahuna/mvcc/storetest"
 )
 
 // handClock is a clock that the test advances.
@@ -19,15 +21,15 @@ type handClock struct {
 func (c *handClock) Wall() time.Time     { return c.wall }
 func (c *handClock) Mono() time.Duration { return c.mono }
 
-// leasesOn returns the lease table of a leader without a log.
-func leasesOn(c *handClock) *leases {
-	l := newLeases(c, func() fsm.State { return fsm.State{} }, new(Metrics), nil)
+// timersOn returns the timers of a leader without a log.
+func timersOn(c *handClock) *ttlTimers {
+	l := newTTLTimers(c, func() fsm.State { return fsm.State{} }, new(Metrics), nil)
 	l.leading = true
 	return l
 }
 
 // held reports to the table that a lock now has these holds.
-func (l *leases) held(name string, holds ...op.Hold) {
+func (l *ttlTimers) held(name string, holds ...op.Hold) {
 	state := op.LockState{Permits: uint32(max(1, len(holds))), Holds: holds}
 	rec := mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &state), Deleted: len(holds) == 0}
 	l.observe([]mvcc.Change{{Name: op.Lock([]byte(name)), Record: rec}})
@@ -38,7 +40,7 @@ func hold(owner string, granted op.Timestamp, ttl int64) op.Hold {
 }
 
 // says returns the expiries that the table proposes at a given time.
-func (l *leases) says(c *handClock, at time.Duration) string {
+func (l *ttlTimers) says(c *handClock, at time.Duration) string {
 	c.mono = at
 	batch, _ := l.expired()
 	return ends(batch)
@@ -59,9 +61,9 @@ func wantEnds(t *testing.T, got, want string) {
 	}
 }
 
-func TestLeaseIsNeverEndedEarly(t *testing.T) {
+func TestHoldIsNeverEndedEarly(t *testing.T) {
 	c := &handClock{mono: time.Hour}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	wantEnds(t, l.says(c, time.Hour+time.Second-1), "")
 	if _, wait := l.expired(); wait != 1 {
@@ -72,7 +74,7 @@ func TestLeaseIsNeverEndedEarly(t *testing.T) {
 
 func TestWallClockIsIrrelevant(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	for _, jump := range []time.Duration{1000 * time.Hour, -2000 * time.Hour} {
 		c.wall = c.wall.Add(jump)
@@ -83,7 +85,7 @@ func TestWallClockIsIrrelevant(t *testing.T) {
 
 func TestExtensionBeforeTheEndWins(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	wantEnds(t, l.says(c, 999*time.Millisecond), "")
 	l.held("a", hold("o", 8, 1000))
@@ -94,7 +96,7 @@ func TestExtensionBeforeTheEndWins(t *testing.T) {
 // A hold keeps its deadline when other holders come and go.
 func TestOtherHoldersDoNotMoveADeadline(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	c.mono = 500 * time.Millisecond
 	l.held("a", hold("o", 7, 1000), hold("p", 8, 1000))
@@ -112,7 +114,7 @@ func TestOtherHoldersDoNotMoveADeadline(t *testing.T) {
 // has been renewed.
 func TestExpiryIsRetried(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	wantEnds(t, l.says(c, time.Second), "a/o@7 ")
 	wantEnds(t, l.says(c, time.Second+expireRetry-1), "")
@@ -128,7 +130,7 @@ func TestExpiryIsRetried(t *testing.T) {
 // lease must still expire.
 func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	l.expiryApplied(&op.LockExpire{Name: []byte("a"), Owner: []byte("o"), Granted: 7}, &op.Result{Status: op.Moved})
 	wantEnds(t, l.says(c, time.Second), "a/o@7 ")
@@ -136,7 +138,7 @@ func TestLeaseThatRanOutWhileFrozen(t *testing.T) {
 
 func TestFollowerExpiresNothing(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	l.follow()
 	wantEnds(t, l.says(c, time.Hour), "")
@@ -147,9 +149,9 @@ func TestFollowerExpiresNothing(t *testing.T) {
 // A release applied during a load wins over what the load reads, so waiters do not wait for a lease
 // that no longer exists.
 func TestReleaseDuringLeaseLoad(t *testing.T) {
-	l := leasesOn(&handClock{})
+	l := timersOn(&handClock{})
 	state := op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
-	load := func(r *leaseLoad, name string) {
+	load := func(r *timerLoad, name string) {
 		rec := mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &state)}
 		if err := l.loaded(r, op.Lock([]byte(name)), rec); err != nil {
 			t.Fatal(err)
@@ -177,7 +179,7 @@ func TestReleaseDuringLeaseLoad(t *testing.T) {
 
 func TestExpiriesAreBatched(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	for i := range 3 * expireBatch {
 		l.held(fmt.Sprint(i), hold("o", op.Timestamp(i+1), int64(1+i)))
 	}
@@ -199,7 +201,7 @@ func TestExpiriesAreBatched(t *testing.T) {
 
 func TestRemaining(t *testing.T) {
 	c := &handClock{}
-	l := leasesOn(c)
+	l := timersOn(c)
 	l.held("a", hold("o", 7, 1000))
 	for at, want := range map[time.Duration]int64{0: 1000, 400 * time.Millisecond: 600, time.Second: 0, time.Hour: 0} {
 		c.mono = at
@@ -208,4 +210,26 @@ func TestRemaining(t *testing.T) {
 			t.Errorf("after %v there are %d ms left, want %d", at, state.Holds[0].TTLMilli, want)
 		}
 	}
+}
+
+// No owner can extend its hold before the new leader serves.
+func TestLoadingTimeDoesNotCountAgainstATTL(t *testing.T) {
+	store := storetest.Open(t, t.TempDir())
+	batch, state := store.NewBatch(), op.LockState{Permits: 1, Holds: []op.Hold{hold("o", 7, 1000)}}
+	var w mvcc.Working
+	w.Reset(batch, 7)
+	_, err := w.Put(op.Lock([]byte("a")), mvcc.Record{Type: op.TypeString, Value: op.AppendLock(nil, &state)})
+	if err := errors.Join(err, w.Flush(mvcc.Writer{Batch: batch}), batch.Commit()); err != nil {
+		t.Fatal(err)
+	}
+	c := &handClock{mono: time.Hour}
+	l := newTTLTimers(c, func() fsm.State {
+		c.mono += time.Minute // The load asks for the state at each record.
+		return fsm.State{}
+	}, new(Metrics), nil)
+	if err := l.lead(store, op.Position{}, op.Position{}); err != nil {
+		t.Fatal(err)
+	}
+	wantEnds(t, l.says(c, time.Hour+time.Minute+time.Second-1), "")
+	wantEnds(t, l.says(c, time.Hour+time.Minute+time.Second), "a/o@7 ")
 }

@@ -10,10 +10,10 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-// Run proposes the expiry of leases that have run out and advances the lease clock, until the
+// Run proposes the expiry of the holds and leases that have run out, and advances the lease clock, until the
 // replica closes.
 func (s *Table) Run() {
-	l := s.leases
+	l := s.timers
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -37,7 +37,7 @@ func (s *Table) Run() {
 
 // recordDue reports whether it is time to advance the lease clock, and schedules the next time. Every entry
 // advances it, so a busy partition needs no empty one, which would delay the next entry on a slow disk.
-func (l *leases) recordDue(lastProposed func() time.Duration) bool {
+func (l *ttlTimers) recordDue(lastProposed func() time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Mono()
@@ -57,7 +57,7 @@ func (l *leases) recordDue(lastProposed func() time.Duration) bool {
 }
 
 // nextDeadline returns when Table.Run next has work.
-func (l *leases) nextDeadline() time.Duration {
+func (l *ttlTimers) nextDeadline() time.Duration {
 	next := time.Duration(math.MaxInt64)
 	if l.nextRecord != 0 {
 		next = l.nextRecord
@@ -68,8 +68,8 @@ func (l *leases) nextDeadline() time.Duration {
 	return next
 }
 
-// expired returns a LockExpire for leases that have run out, and the time until the next deadline.
-func (l *leases) expired() (fsm.RequestBatch, time.Duration) {
+// expired returns a LockExpire for the holds that have run out, and the time until the next deadline.
+func (l *ttlTimers) expired() (fsm.RequestBatch, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Mono()
@@ -117,17 +117,17 @@ func (s *Table) expire(ends fsm.RequestBatch) {
 		}
 		switch end := p.Ops[0].(type) {
 		case *op.LockExpire:
-			s.leases.expiryApplied(end, &results[0])
+			s.timers.expiryApplied(end, &results[0])
 		case *op.LeaseSeal:
-			s.leases.sealApplied(end, &results[0])
+			s.timers.sealApplied(end, &results[0])
 		}
 	}
 }
 
-// expiryApplied drops a lease that no longer existed when its expiry was applied. Moved may only
-// mean that the partition was frozen at the time. If it owns the lock again, the lease stays and
+// expiryApplied drops the timer of a hold that no longer existed when its expiry was applied. Moved may only
+// mean that the partition was frozen at the time. If it owns the lock again, the timer stays and
 // its expiry is retried.
-func (l *leases) expiryApplied(end *op.LockExpire, res *op.Result) {
+func (l *ttlTimers) expiryApplied(end *op.LockExpire, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if res.Done {

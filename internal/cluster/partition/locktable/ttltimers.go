@@ -17,11 +17,11 @@ import (
 	"kahuna/mvcc"
 )
 
-// leases times the lock leases of a partition on the leader's monotonic clock. It observes every
-// grant, extension and release as it is applied, and proposes a LockExpire when a lease runs out.
-// The partition's fsm.LeaseClock supplies the remaining time of leases that began earlier.
-// The same heap times the leases that have records of their own (see leaserecords.go).
-type leases struct {
+// ttlTimers times the holds of a partition on the leader's monotonic clock. It observes every
+// grant, extension and release as it is applied, and proposes a LockExpire when a TTL runs out.
+// The partition's fsm.LeaseClock supplies the remaining time of the holds that began earlier.
+// The same heap times the partition's leases (see leaserecords.go).
+type ttlTimers struct {
 	clock   clock.Clock
 	metrics *Metrics
 	state   func() fsm.State // the partition's applied state
@@ -30,33 +30,33 @@ type leases struct {
 
 	mu      sync.Mutex
 	leading bool
-	// paused is set while a new leader loads the leases and does not serve yet. Time stands still
+	// paused is set while a new leader loads the timers and does not serve yet. Time stands still
 	// at pausedAt.
 	paused   bool
 	pausedAt time.Duration
 	byLock   map[string]heldLock
-	byHold   map[holdKey]*lease
+	byHold   map[holdKey]*ttlTimer
 	due      dueHeap
 	changes  uint64 // counts the calls of setLock
 	records  int    // the entries of byHold that are lease records
 	// nextRecord is when Table.Run next advances the lease clock, or 0 while no lock is held.
 	nextRecord time.Duration
 	nextCheck  time.Duration // when Table.Run next examines due, unless it is woken
-	loads      []*leaseLoad
+	loads      []*timerLoad
 	wake       chan struct{} // makes Table.Run look at the deadlines again
 }
 
-// leaseLoad is a running load of leases from the store.
-type leaseLoad struct {
+// timerLoad is a running load of timers from the store.
+type timerLoad struct {
 	// changed has the records written since the load began, of which its snapshot may show an older
 	// version. The key of a lock's record has only the name.
 	changed map[holdKey]bool
 }
 
-// heldLock is the mode of a held lock and the leases in the lock's own record.
+// heldLock is the mode of a held lock and the timers of the holds in the lock's own record.
 type heldLock struct {
 	lockMode
-	inline []*lease
+	inline []*ttlTimer
 	list   op.Timestamp // the ID of its holder list, or 0
 }
 
@@ -68,20 +68,20 @@ type holdKey struct {
 	record      bool // set for a lease's record rather than a hold; name is its key
 }
 
-// lease is one owner's hold on a lock.
-type lease struct {
+// ttlTimer is the deadline of a hold or of a lease.
+type ttlTimer struct {
 	holdKey
 	token   op.Timestamp
 	granted op.Timestamp
 	list    op.Timestamp  // the holder list of a listed hold
 	ends    time.Duration // on the monotonic clock
 	index   int           // position in the heap
-	seen    uint64        // the value of leases.changes when the lock's record last had the hold
+	seen    uint64        // the value of ttlTimers.changes when the lock's record last had the hold
 	recordTimer
 }
 
 // recordInterval is how often a leader with held locks advances the lease clock in the log. A crash
-// lengthens a lease by at most this time, plus the time without a leader.
+// lengthens a TTL by at most this time, plus the time without a leader.
 const recordInterval = 5 * time.Second
 
 // expireRetry is the delay before an expiry that was not applied is proposed again.
@@ -90,10 +90,10 @@ const expireRetry = time.Second
 // expireBatch is the maximum number of expiries proposed at once.
 const expireBatch = 128
 
-func newLeases(c clock.Clock, state func() fsm.State, m *Metrics, notify func(op.LeaseID, LeaseTask)) *leases {
-	return &leases{
+func newTTLTimers(c clock.Clock, state func() fsm.State, m *Metrics, notify func(op.LeaseID, LeaseTask)) *ttlTimers {
+	return &ttlTimers{
 		clock: c, metrics: m, state: state, notify: notify,
-		byLock: map[string]heldLock{}, byHold: map[holdKey]*lease{}, wake: make(chan struct{}, 1),
+		byLock: map[string]heldLock{}, byHold: map[holdKey]*ttlTimer{}, wake: make(chan struct{}, 1),
 	}
 }
 
@@ -105,7 +105,7 @@ func recordKey(n op.Name) holdKey {
 }
 
 // observe receives the changes that the state machine has applied.
-func (l *leases) observe(changes []mvcc.Change) {
+func (l *ttlTimers) observe(changes []mvcc.Change) {
 	for i := range changes {
 		if c := &changes[i]; isLockRecord(c.Name) || c.Name.Space == op.SpaceLease {
 			l.change(c)
@@ -115,7 +115,7 @@ func (l *leases) observe(changes []mvcc.Change) {
 	}
 }
 
-func (l *leases) change(c *mvcc.Change) {
+func (l *ttlTimers) change(c *mvcc.Change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.leading {
@@ -128,9 +128,9 @@ func (l *leases) change(c *mvcc.Change) {
 	_ = l.set(c.Name, c.Record, &s.Leases) // The state machine has validated the record.
 }
 
-// set updates the leases from a version of a lock or holder record. The caller holds l.mu, as for
+// set updates the timers from a version of a lock or holder record. The caller holds l.mu, as for
 // the following methods unless they lock it.
-func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) {
+func (l *ttlTimers) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) {
 	key := recordKey(n)
 	switch {
 	case key.record:
@@ -162,9 +162,9 @@ func (l *leases) set(n op.Name, rec mvcc.Record, c *fsm.LeaseClock) (err error) 
 	return err
 }
 
-func (l *leases) setLock(name string, s *locks.State, at op.Timestamp, c *fsm.LeaseClock) {
+func (l *ttlTimers) setLock(name string, s *locks.State, at op.Timestamp, c *fsm.LeaseClock) {
 	l.changes++
-	inline := make([]*lease, len(s.Holds))
+	inline := make([]*ttlTimer, len(s.Holds))
 	for i := range s.Holds {
 		h := &s.Holds[i]
 		inline[i] = l.setHold(holdKey{name: name, owner: string(h.Owner)}, h, c)
@@ -183,8 +183,8 @@ func (l *leases) setLock(name string, s *locks.State, at op.Timestamp, c *fsm.Le
 	l.byLock[name] = heldLock{modeOf(s), inline, list}
 }
 
-// setHold returns the lease of a hold. A hold whose grant is unchanged keeps its deadline.
-func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
+// setHold returns the timer of a hold. A hold whose grant is unchanged keeps its deadline.
+func (l *ttlTimers) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *ttlTimer {
 	e := l.byHold[key]
 	if e != nil && e.granted == h.Granted {
 		return e
@@ -197,22 +197,22 @@ func (l *leases) setHold(key holdKey, h *locks.Hold, c *fsm.LeaseClock) *lease {
 	if h.TTLMilli == 0 {
 		left = untimed
 	}
-	e = &lease{holdKey: key, token: h.Token, granted: h.Granted, ends: l.now() + left}
+	e = &ttlTimer{holdKey: key, token: h.Token, granted: h.Granted, ends: l.now() + left}
 	l.byHold[key] = e
 	heap.Push(&l.due, e)
 	return e
 }
 
 // released is forget for a hold that has ended at a timestamp.
-func (l *leases) released(e *lease, at op.Timestamp) {
+func (l *ttlTimers) released(e *ttlTimer, at op.Timestamp) {
 	if e != nil && l.byHold[e.holdKey] == e {
 		l.metrics.LockHold.Observe(time.Duration(at.UnixMilli()-e.token.UnixMilli()) * time.Millisecond)
 		l.forget(e)
 	}
 }
 
-// forget removes a lease, unless it is nil or was already removed.
-func (l *leases) forget(e *lease) {
+// forget removes a timer, unless it is nil or was already removed.
+func (l *ttlTimers) forget(e *ttlTimer) {
 	if e != nil && l.byHold[e.holdKey] == e {
 		heap.Remove(&l.due, e.index)
 		delete(l.byHold, e.holdKey)
@@ -222,8 +222,8 @@ func (l *leases) forget(e *lease) {
 	}
 }
 
-// find returns the lease of a grant, or nil.
-func (l *leases) find(name, owner []byte, granted op.Timestamp) *lease {
+// find returns the timer of a grant, or nil.
+func (l *ttlTimers) find(name, owner []byte, granted op.Timestamp) *ttlTimer {
 	for _, listed := range []bool{false, true} {
 		if e := l.byHold[holdKey{string(name), string(owner), listed, false}]; e != nil && e.granted == granted {
 			return e
@@ -232,7 +232,7 @@ func (l *leases) find(name, owner []byte, granted op.Timestamp) *lease {
 	return nil
 }
 
-func (l *leases) now() time.Duration {
+func (l *ttlTimers) now() time.Duration {
 	if l.paused {
 		return l.pausedAt
 	}
@@ -240,14 +240,14 @@ func (l *leases) now() time.Duration {
 }
 
 // mode returns how a lock is held.
-func (l *leases) mode(name []byte) lockMode {
+func (l *ttlTimers) mode(name []byte) lockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.byLock[string(name)].lockMode
 }
 
 // token returns the token of an owner's hold, or 0 if the owner does not hold the lock.
-func (l *leases) token(name, owner []byte) op.Timestamp {
+func (l *ttlTimers) token(name, owner []byte) op.Timestamp {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.byHold[holdKey{name: string(name), owner: string(owner)}]; e != nil {
@@ -259,9 +259,9 @@ func (l *leases) token(name, owner []byte) op.Timestamp {
 	return 0
 }
 
-// lead loads the leases of a range. They resume when it returns, because no owner can extend its
-// lease before the leader serves. Changes that are applied concurrently take precedence.
-func (l *leases) lead(store *storage.Store, from, to op.Position) error {
+// lead loads the timers of a range. They resume when it returns, because no owner can extend its
+// hold before the leader serves. Changes that are applied concurrently take precedence.
+func (l *ttlTimers) lead(store *storage.Store, from, to op.Position) error {
 	l.mu.Lock()
 	l.leading, l.paused, l.pausedAt = true, true, l.clock.Mono()
 	l.mu.Unlock()
@@ -269,7 +269,7 @@ func (l *leases) lead(store *storage.Store, from, to op.Position) error {
 	return l.load(store, from, to)
 }
 
-func (l *leases) resume() {
+func (l *ttlTimers) resume() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	pause := l.clock.Mono() - l.pausedAt
@@ -280,14 +280,14 @@ func (l *leases) resume() {
 	notify.Send(l.wake)
 }
 
-func (l *leases) leads() bool {
+func (l *ttlTimers) leads() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.leading
 }
 
-// load reads the leases of a range from the store.
-func (l *leases) load(store *storage.Store, from, to op.Position) error {
+// load reads the timers of a range from the store.
+func (l *ttlTimers) load(store *storage.Store, from, to op.Position) error {
 	r := l.beginLoad()
 	defer l.endLoad(r)
 	snap := store.Snapshot()
@@ -295,17 +295,17 @@ func (l *leases) load(store *storage.Store, from, to op.Position) error {
 	for _, space := range []op.Space{op.SpaceLock, op.SpaceHold, op.SpaceLease} {
 		err := mvcc.ScanCurrent(snap, space, from, to, func(n op.Name, rec mvcc.Record) error { return l.loaded(r, n, rec) })
 		if err != nil {
-			return fmt.Errorf("cannot load lock leases: %w", err)
+			return fmt.Errorf("cannot load the TTLs of locks and leases: %w", err)
 		}
 	}
 	return nil
 }
 
 // beginLoad registers a load. Changes applied from now on are newer than what it reads.
-func (l *leases) beginLoad() *leaseLoad {
+func (l *ttlTimers) beginLoad() *timerLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &leaseLoad{changed: map[holdKey]bool{}}
+	r := &timerLoad{changed: map[holdKey]bool{}}
 	if l.leading {
 		l.loads = append(l.loads, r)
 	}
@@ -314,7 +314,7 @@ func (l *leases) beginLoad() *leaseLoad {
 
 // loaded adds a record that a load has read, unless a newer change is known, the partition no longer
 // serves the lock, or the load belongs to an earlier leadership.
-func (l *leases) loaded(r *leaseLoad, n op.Name, rec mvcc.Record) error {
+func (l *ttlTimers) loaded(r *timerLoad, n op.Name, rec mvcc.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.state()
@@ -324,14 +324,14 @@ func (l *leases) loaded(r *leaseLoad, n op.Name, rec mvcc.Record) error {
 	return l.set(n, rec, &s.Leases)
 }
 
-func (l *leases) endLoad(r *leaseLoad) {
+func (l *ttlTimers) endLoad(r *timerLoad) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.loads = slices.DeleteFunc(l.loads, func(other *leaseLoad) bool { return other == r })
+	l.loads = slices.DeleteFunc(l.loads, func(other *timerLoad) bool { return other == r })
 }
 
-// narrow drops the leases of locks that the partition no longer owns.
-func (l *leases) narrow(owns func(name []byte) bool) {
+// narrow drops the timers of names that the partition no longer owns.
+func (l *ttlTimers) narrow(owns func(name []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.byLock, func(name string, _ heldLock) bool { return !owns([]byte(name)) })
@@ -342,19 +342,19 @@ func (l *leases) narrow(owns func(name []byte) bool) {
 	}
 }
 
-// follow drops all leases. The next leader loads them from the store.
-func (l *leases) follow() {
+// follow drops all timers. The next leader loads them from the store.
+func (l *ttlTimers) follow() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leading = false
-	l.byLock, l.byHold = map[string]heldLock{}, map[holdKey]*lease{}
+	l.byLock, l.byHold = map[string]heldLock{}, map[holdKey]*ttlTimer{}
 	l.due, l.loads, l.nextRecord, l.records = nil, nil, 0, 0
 }
 
-func (l *leases) timing() bool { return len(l.byLock) > 0 || l.records > 0 }
+func (l *ttlTimers) timing() bool { return len(l.byLock) > 0 || l.records > 0 }
 
-// remaining replaces the TTL of each hold in state with the remaining time of its lease.
-func (l *leases) remaining(name []byte, state *op.LockState) {
+// remaining replaces the TTL of each hold in state with its remaining time.
+func (l *ttlTimers) remaining(name []byte, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -366,8 +366,8 @@ func (l *leases) remaining(name []byte, state *op.LockState) {
 	}
 }
 
-// dueHeap orders leases by deadline.
-type dueHeap []*lease
+// dueHeap orders timers by deadline.
+type dueHeap []*ttlTimer
 
 func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].ends < h[j].ends }
@@ -376,7 +376,7 @@ func (h dueHeap) Swap(i, j int) {
 	h[i].index, h[j].index = i, j
 }
 func (h *dueHeap) Push(x any) {
-	e := x.(*lease)
+	e := x.(*ttlTimer)
 	e.index = len(*h)
 	*h = append(*h, e)
 }
