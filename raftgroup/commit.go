@@ -21,13 +21,23 @@ func (g *Group) CommitFor(follower string) (Commit, error) {
 	if err != nil {
 		return Commit{}, err
 	}
-	index := inst.raft.CommitIndex() // A ready leader has committed an entry of its term.
-	if leads(inst) != term {
-		return Commit{}, ErrNotLeader
+	commit, err := commitIn(inst, term)
+	if err != nil {
+		return Commit{}, err
 	}
 	v := g.voters.load()
-	if i := slices.Index(v.ids, follower); i >= 0 && inst.transport.followers.matched(raft.ServerAddress(v.others[i]), term) < index {
+	if i := slices.Index(v.ids, follower); i >= 0 && inst.transport.followers.matched(raft.ServerAddress(v.others[i]), term) < commit.Index {
 		inst.transport.speeds.hurry(v.others[i])
+	}
+	return commit, nil
+}
+
+// commitIn returns the last committed entry of an instance that has been a ready leader in a term, and so has committed an
+// entry of it. It checks the term afterwards, because the entry could otherwise be that of a later leader.
+func commitIn(inst *instance, term uint64) (Commit, error) {
+	index := inst.raft.CommitIndex()
+	if leads(inst) != term {
+		return Commit{}, ErrNotLeader
 	}
 	return Commit{Term: term, Index: index}, nil
 }

@@ -61,3 +61,17 @@ func TestCommitOfAnotherLogIsRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderOfAnEarlierTermHasNoCommit(t *testing.T) {
+	inCluster(t, 3, 0, Timing{}, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		leader.propose("entry")
+		inst, term := leader.group.instance.Load(), leader.group.Term()
+		if _, err := commitIn(inst, term); err != nil {
+			t.Fatal(err)
+		}
+		if commit, err := commitIn(inst, term-1); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("got %+v and %v, want ErrNotLeader", commit, err)
+		}
+	})
+}

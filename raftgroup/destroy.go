@@ -42,7 +42,7 @@ func Destroy(log LogStore, dir string) error {
 
 // saveDiscardedEnd stores end unless an earlier discarded log was longer. It returns the later of
 // the two positions.
-func saveDiscardedEnd(log LogStore, end logPosition) (had logPosition, err error) {
+func saveDiscardedEnd(log raft.StableStore, end logPosition) (had logPosition, err error) {
 	if had, err = loadDiscardedEnd(log); err != nil || !end.after(had) {
 		return had, err
 	}
@@ -61,7 +61,7 @@ func (p logPosition) encode() []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.term), p.index)
 }
 
-func loadDiscardedEnd(log LogStore) (logPosition, error) {
+func loadDiscardedEnd(log raft.StableStore) (logPosition, error) {
 	b, err := log.Get([]byte(keyDiscardedEnd))
 	switch {
 	case err != nil && err.Error() == "not found": // hashicorp/raft prescribes this text.

@@ -108,7 +108,7 @@ func (s *store) contradiction(claim leaderClaim, applied uint64) string {
 	}
 	// The term is read last, because the replica may have applied entries of a newer one meanwhile. A deposed leader can
 	// also send a snapshot that ends in a term above its own, which the receiver has then not entered.
-	term, err := s.log.currentTerm()
+	term, err := s.votes.currentTerm()
 	lastTerm, _ := s.entryTerm(applied)
 	if err != nil || claim.term < max(term, lastTerm, ours.term) {
 		return ""

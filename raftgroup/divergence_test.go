@@ -48,7 +48,7 @@ func TestContradiction(t *testing.T) {
 		"snapshot of an older term":            {snapshot(7, logPosition{3, 20}), 8, true},
 	} {
 		s := openStore(t, 5, entriesOf(own, 6, 10)...)
-		if err := s.log.raiseTerm(6); err != nil {
+		if err := s.votes.raiseTerm(6); err != nil {
 			t.Fatal(err)
 		}
 		if got := s.contradiction(tc.claim, tc.applied); (got != "") != tc.want {
@@ -60,7 +60,7 @@ func TestContradiction(t *testing.T) {
 // A deposed leader of term 2 has sent a snapshot that ends in term 3, and then a late append arrives.
 func TestSnapshotOfALaterTermContradictsNoEarlierLeader(t *testing.T) {
 	s := openStore(t, 0)
-	if err := errors.Join(s.log.raiseTerm(2), s.snapshots.set(&snapshotMeta{index: 5, term: 3})); err != nil {
+	if err := errors.Join(s.votes.raiseTerm(2), s.snapshots.set(&snapshotMeta{index: 5, term: 3})); err != nil {
 		t.Fatal(err)
 	}
 	if got := s.contradiction(leaderClaim{term: 2, first: logPosition{2, 5}}, 5); got != "" {

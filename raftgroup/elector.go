@@ -243,7 +243,7 @@ func (e *elector) confirm(req campaignRequest) bool {
 // justVoted reports whether the election of this replica's last vote needs more time, if the other
 // voters' disks are like its own. Their writes may first have to wait for a sync in progress.
 func (e *elector) justVoted() bool {
-	v := e.inst.group.store.log.lastVote.Load()
+	v := e.inst.group.store.votes.lastVote.Load()
 	return v != nil && time.Since(v.cast) < e.timeout/4+2*min(v.took, e.timeout)
 }
 

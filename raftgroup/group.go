@@ -56,17 +56,18 @@ func openGroup(h *Host, cfg GroupConfig) (*Group, error) {
 	}
 	g.voters = &voters{self: raft.ServerID(h.cfg.NodeID)}
 	g.store.cfg, g.store.logger = &g.cfg, g.logger
+	logs := h.cfg.Logs(cfg.ID)
 	g.store.log = &groupLog{
-		LogStore:      h.cfg.Logs(cfg.ID),
+		LogStore:      logs,
 		voters:        g.voters,
 		appending:     cfg.OnAppend,
 		stored:        cfg.OnStored,
 		asyncAppender: g.asyncAppender,
-		expectVote:    g.expectedVote,
 		onLost:        (*instance).abort,
 		onDiverged:    g.restartAfterLogError,
 		leads:         func() bool { return leads(g.instance.Load()) != 0 },
 	}
+	g.store.votes = &voteStore{keys: logs, unstable: &g.store.log.unstable, expectVote: g.expectedVote}
 	if admit := h.cfg.AdmitEntries; admit != nil {
 		g.store.log.admit = func(bytes int) error { return admit(cfg.ID, bytes) }
 	}

@@ -2,16 +2,15 @@ package raftgroup
 
 import (
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
 
 // groupLog is the log store that Raft uses. It wraps the group's LogStore to observe configuration
-// entries, and adds the leader's unstable log.
+// entries, and adds the leader's unstable log. Terms and votes pass through voteStore.
 type groupLog struct {
-	LogStore
+	raft.LogStore
 	voters    *voters
 	appending func(index uint64, data []byte) // may be nil
 	stored    func(data []byte)               // may be nil
@@ -27,24 +26,13 @@ type groupLog struct {
 	asyncAppender func(entries []*raft.Log) *instance
 	// onLost is called first when appended entries could not be written. It must not block.
 	onLost func(*instance)
-	// truncated is set from a suffix deletion until the next append.
-	//
 	// onDiverged is called when Raft's memory no longer matches the log. If the append after a
 	// truncation fails, Raft still assumes its old last entry. If a leader cannot write a
 	// membership change, Raft uses the new configuration anyway.
-	truncated  atomic.Bool
-	leads      func() bool
 	onDiverged func()
-	// voteTerm is the term of the vote that Raft is about to store. See votes.go.
-	voteTerm uint64
-	// expectVote is Group.expectedVote. It may be nil.
-	expectVote func(term uint64) []byte
-	// expected is the vote that is durable although Raft has not cast it. Like voteTerm, it belongs to Raft's main goroutine.
-	expected vote
-	// lastVote is the last vote that Raft has cast since the log was opened, or nil.
-	lastVote atomic.Pointer[vote]
-	// termMu is held for writing while a newer term is stored.
-	termMu sync.RWMutex
+	leads      func() bool
+	// truncated is set from a suffix deletion until the next append.
+	truncated atomic.Bool
 }
 
 // appender is a LogStore that can append asynchronously, like wal.Group.
@@ -194,15 +182,6 @@ func (l *groupLog) drop() error {
 		return err
 	}
 	return l.DeleteRange(first, last)
-}
-
-// bootstrap writes the initial configuration entry. Unlike raft.BootstrapCluster it writes the
-// entry before the term, so that Open can complete the work after a crash in between.
-func (l *groupLog) bootstrap(c raft.Configuration) error {
-	if err := l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}); err != nil {
-		return err
-	}
-	return l.raiseTerm(1)
 }
 
 func configurationOf(peers []Peer) (raft.Configuration, error) {

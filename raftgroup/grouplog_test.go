@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"errors"
 	"slices"
 	"testing"
 
@@ -106,45 +105,6 @@ func TestFailedWriteDiverges(t *testing.T) {
 	}
 }
 
-// The term of a vote is stored only with its candidate.
-func TestVoteTermWaitsForItsCandidate(t *testing.T) {
-	b, l := newMemoryLog()
-	_ = b.SetUint64([]byte(keyLastVoteTerm), 2)
-	for i, step := range []struct {
-		write func() error
-		want  uint64
-	}{
-		{func() error { return l.SetUint64([]byte(keyLastVoteTerm), 5) }, 2},
-		{func() error { return l.Set([]byte(keyDiscardedEnd), nil) }, 2},
-		{func() error { return l.Set([]byte(keyLastVoteFor), []byte("c")) }, 5},
-	} {
-		err := step.write()
-		if got, _ := b.GetUint64([]byte(keyLastVoteTerm)); err != nil || got != step.want {
-			t.Errorf("after write %d, the vote has term %d, want %d: %v", i, got, step.want, err)
-		}
-	}
-}
-
-// The stored term never falls, and changes only while no heartbeat holds it.
-func TestTermOnlyRises(t *testing.T) {
-	b, l := newMemoryLog()
-	writes := 0
-	b.onSetUint = func() {
-		writes++
-		if l.termMu.TryRLock() {
-			l.termMu.RUnlock()
-			t.Error("the term is written without its lock")
-		}
-	}
-	err := errors.Join(l.raiseTerm(5), l.raiseTerm(3), l.SetUint64([]byte(keyCurrentTerm), 5))
-	if term, _ := l.currentTerm(); err != nil || term != 5 || writes != 1 {
-		t.Errorf("the term is %d after %d writes: %v", term, writes, err)
-	}
-	b.err = errTest
-	if err := l.raiseTerm(1); err == nil {
-		t.Error("a term that cannot be read was overwritten")
-	}
-}
 
 func TestInvalidBootstrapPeers(t *testing.T) {
 	voter := Peer{ID: "a", Addr: "a", Voter: true}

@@ -64,7 +64,7 @@ func (g *Group) start() error {
 		config.HeartbeatTimeout, config.ElectionTimeout = heldFor, heldFor
 	}
 	err := catchPanic(func() (err error) {
-		inst.raft, err = raft.NewRaft(config, machine, g.store.log, g.store.log, g.store.snapshots, inst.transport)
+		inst.raft, err = raft.NewRaft(config, machine, g.store.log, g.store.votes, g.store.snapshots, inst.transport)
 		return err
 	})
 	if err != nil {

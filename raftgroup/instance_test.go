@@ -33,10 +33,10 @@ func TestHoldTerm(t *testing.T) {
 		expect("follower", g, term, true)
 		expect("heartbeat of a newer term", g, term+1, false)
 		expect("leader", l.group, term, false)
-		g.store.log.termMu.Lock()
+		g.store.votes.termMu.Lock()
 		expect("while a term is stored", g, term, false)
-		g.store.log.termMu.Unlock()
-		if err := g.store.log.raiseTerm(term + 1); err != nil {
+		g.store.votes.termMu.Unlock()
+		if err := g.store.votes.raiseTerm(term + 1); err != nil {
 			t.Fatal(err)
 		}
 		expect("before Raft has adopted the stored term", g, term, false)

@@ -74,16 +74,18 @@ func (w groupState) Term() uint64 { return w.g.Term() }
 
 // HoldTerm also fails while a newer term is stored but Raft has not adopted it yet.
 func (w groupState) HoldTerm(term uint64) (release func(), ok bool) {
-	inst, l := w.g.instance.Load(), w.g.store.log
-	if inst == nil || !l.termMu.TryRLock() {
+	inst, votes := w.g.instance.Load(), w.g.store.votes
+	if inst == nil || !votes.termMu.TryRLock() {
 		return nil, false
 	}
 	now := inst.raft.CurrentTerm()
-	if stored, err := l.currentTerm(); err != nil || stored != now || term > now || inst.raft.State() != raft.Follower {
-		l.termMu.RUnlock()
+	stored, err := votes.currentTerm()
+	adopted := err == nil && stored == now
+	if !adopted || term > now || inst.raft.State() != raft.Follower {
+		votes.termMu.RUnlock()
 		return nil, false
 	}
-	return l.termMu.RUnlock, true
+	return votes.termMu.RUnlock, true
 }
 
 func (w groupState) DiscardedEnd() logPosition { return *w.g.store.discardedEnd.Load() }

@@ -10,12 +10,13 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// store is the local state of a replica: its log, its snapshot metadata and its state machine. It
+// store is the local state of a replica: its log with its votes, its snapshot metadata and its state machine. It
 // keeps the three consistent across crashes, and it outlives the Raft instances that run on it.
 type store struct {
 	cfg       *GroupConfig
 	logger    zerolog.Logger
 	log       *groupLog
+	votes     *voteStore
 	snapshots *snapshotStore
 	progress  progress
 	// discardedEnd is the end of the longest log that this replica, or an earlier replica of the group on
@@ -32,7 +33,7 @@ func (s *store) open() (err error) {
 	if err != nil {
 		return err
 	}
-	had, err := loadDiscardedEnd(s.log)
+	had, err := loadDiscardedEnd(s.votes)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (s *store) open() (err error) {
 
 // create bootstraps the group if Bootstrap is set and the replica has no log, no term and no snapshot.
 func (s *store) create() error {
-	term, err := s.log.currentTerm()
+	term, err := s.votes.currentTerm()
 	if err != nil || term > 0 || !s.blank() {
 		return err
 	}
@@ -67,7 +68,7 @@ func (s *store) create() error {
 		return err
 	}
 	if s.cfg.InitialIndex == 0 {
-		return s.log.bootstrap(configuration)
+		return s.bootstrap(configuration)
 	}
 	durable, err := s.callDurable()
 	if err != nil {
@@ -91,7 +92,7 @@ func (s *store) check() error {
 		if applied < m.durable {
 			return fmt.Errorf("%w: the state machine is at index %d, but index %d was durable", ErrLostState, applied, m.durable)
 		}
-		if err := s.log.raiseTerm(m.term); err != nil {
+		if err := s.votes.raiseTerm(m.term); err != nil {
 			return err
 		}
 	}
@@ -110,7 +111,7 @@ func (s *store) check() error {
 	if err := s.log.GetLog(last, &entry); err != nil {
 		return err
 	}
-	return s.log.raiseTerm(entry.Term)
+	return s.votes.raiseTerm(entry.Term)
 }
 
 // finishInstall installs a spool left by a crash, before Raft starts. The state may be old, new or
@@ -181,7 +182,7 @@ func (s *store) recordDiscardedLog(m *snapshotMeta) error {
 			return err
 		}
 	}
-	had, err := saveDiscardedEnd(s.log, s.lastPosition())
+	had, err := saveDiscardedEnd(s.votes, s.lastPosition())
 	if err == nil {
 		s.discardedEnd.Store(&had)
 	}
@@ -246,4 +247,13 @@ func (s *store) lastPosition() logPosition {
 	}
 	term, _ := s.entryTerm(last)
 	return logPosition{term, last}
+}
+
+// bootstrap writes the initial configuration entry. Unlike raft.BootstrapCluster it writes the
+// entry before the term, so that Open can complete the work after a crash in between.
+func (s *store) bootstrap(c raft.Configuration) error {
+	if err := s.log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}); err != nil {
+		return err
+	}
+	return s.votes.raiseTerm(1)
 }

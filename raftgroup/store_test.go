@@ -17,7 +17,7 @@ import (
 func newStore(t *testing.T, snapshot uint64, log ...*raft.Log) *store {
 	t.Helper()
 	b, l := newMemoryLog()
-	s := &store{log: l, cfg: &GroupConfig{Dir: disktest.Dir(t), Machine: &memoryMachine{}}}
+	s := &store{log: l, votes: &voteStore{keys: b, unstable: &l.unstable}, cfg: &GroupConfig{Dir: disktest.Dir(t), Machine: &memoryMachine{}}}
 	err := b.StoreLogs(log)
 	if snapshot > 0 {
 		m := snapshotMeta{index: snapshot, term: 3, configuration: testConfiguration()}
@@ -76,7 +76,7 @@ func TestLogMustMeetTheSnapshot(t *testing.T) {
 // A replica that has a term, an entry or a snapshot has been a member, and must not start the group again.
 func TestOnlyANewReplicaBootstraps(t *testing.T) {
 	withTerm := newStore(t, 0)
-	if err := withTerm.log.raiseTerm(4); err != nil {
+	if err := withTerm.votes.raiseTerm(4); err != nil {
 		t.Fatal(err)
 	}
 	for s, want := range map[*store]logPosition{newStore(t, 0): {1, 1}, withTerm: {}, newStore(t, 0, entries(1, 1)...): {3, 1}, newStore(t, 5): {3, 5}} {
@@ -97,7 +97,7 @@ func TestDiscardedLogIsRecorded(t *testing.T) {
 	} {
 		s := openStore(t, 4, entries(5, 8)...)
 		err := s.recordDiscardedLog(&snapshotMeta{term: tc.snapshot.term, index: tc.snapshot.index})
-		if stored, _ := loadDiscardedEnd(s.log); err != nil || stored != tc.want || *s.discardedEnd.Load() != tc.want {
+		if stored, _ := loadDiscardedEnd(s.votes); err != nil || stored != tc.want || *s.discardedEnd.Load() != tc.want {
 			t.Errorf("%+v: recorded %v: %v", tc, stored, err)
 		}
 	}
@@ -114,7 +114,7 @@ func TestDestroyKeepsTheLongestEnd(t *testing.T) {
 		{newStore(t, 5, entries(6, 7)...), logPosition{3, 6}, logPosition{3, 7}},
 		{newStore(t, 5, entries(6, 7)...), logPosition{4, 1}, logPosition{4, 1}},
 	} {
-		log := boundedDeleter{tc.s.log.LogStore}
+		log := boundedDeleter{tc.s.votes.keys}
 		_, err := saveDiscardedEnd(log, tc.before)
 		err = errors.Join(err, Destroy(log, tc.s.cfg.Dir))
 		if got, _ := loadDiscardedEnd(log); err != nil || got != tc.want {
@@ -234,7 +234,7 @@ func TestStoredLog(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		stored, err := OpenStoredLog(s.cfg.Dir, s.log)
+		stored, err := OpenStoredLog(s.cfg.Dir, s.votes.keys)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -250,7 +250,7 @@ func TestStoredLog(t *testing.T) {
 	}
 	var data []byte
 	s := newStore(t, 0, append(entries(1, 3), configurationEntry(4, 3, "a"))...)
-	if err := ScanCommands(s.log, 1, func(b []byte) error { data = append(data, b...); return nil }); err != nil || !slices.Equal(data, []byte{2, 3}) {
+	if err := ScanCommands(s.votes.keys, 1, func(b []byte) error { data = append(data, b...); return nil }); err != nil || !slices.Equal(data, []byte{2, 3}) {
 		t.Errorf("the commands after the first are %v: %v", data, err)
 	}
 }

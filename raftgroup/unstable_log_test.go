@@ -224,9 +224,10 @@ func TestUnstableLogIsReadable(t *testing.T) {
 
 // Every other write waits until the unstable log is durable.
 func TestOtherWritesWaitForUnstableLog(t *testing.T) {
+	votesOf := func(l *groupLog) *voteStore { return &voteStore{keys: l.LogStore.(LogStore), unstable: &l.unstable} }
 	for name, write := range map[string]func(*groupLog) error{
-		"term":    func(l *groupLog) error { return l.SetUint64([]byte(keyCurrentTerm), 4) },
-		"vote":    func(l *groupLog) error { return l.Set([]byte(keyLastVoteFor), []byte("b")) },
+		"term":    func(l *groupLog) error { return votesOf(l).SetUint64([]byte(keyCurrentTerm), 4) },
+		"vote":    func(l *groupLog) error { return votesOf(l).Set([]byte(keyLastVoteFor), []byte("b")) },
 		"entries": func(l *groupLog) error { return l.StoreLogs(entries(3, 3)) },
 		"removal": func(l *groupLog) error { return l.DeleteRange(2, 2) },
 	} {

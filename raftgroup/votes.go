@@ -2,6 +2,8 @@ package raftgroup
 
 import (
 	"bytes"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -10,7 +12,7 @@ import (
 // Terms and votes.
 //
 // hashicorp/raft stores a vote with three writes: the new term, the term of the vote, and the
-// candidate. groupLog needs one sync for them. When Raft stores a new term, groupLog adds the vote
+// candidate. voteStore needs one sync for them. When Raft stores a new term, voteStore adds the vote
 // that Raft is expected to cast in it, and later skips the writes that would change nothing.
 // That is safe for these reasons:
 //
@@ -40,6 +42,23 @@ type vote struct {
 	cast time.Time
 }
 
+// voteStore is the stable store that Raft uses.
+type voteStore struct {
+	keys     LogStore
+	unstable *unstableLog // of the same replica
+	// expectVote is Group.expectedVote. It may be nil.
+	expectVote func(term uint64) []byte
+
+	// These two belong to Raft's main goroutine.
+	voteTerm uint64 // the term of the vote that Raft is about to store
+	expected vote   // the vote that is durable although Raft has not cast it
+
+	// lastVote is the last vote that Raft has cast since the store was opened, or nil.
+	lastVote atomic.Pointer[vote]
+	// termMu is held for writing while a newer term is stored.
+	termMu sync.RWMutex
+}
+
 // expectedVote returns the candidate for which Raft is about to vote in the new term that it is
 // storing, or nil. It runs on Raft's main goroutine, so the log does not grow meanwhile.
 func (g *Group) expectedVote(term uint64) []byte {
@@ -64,80 +83,83 @@ func (g *Group) expectedVote(term uint64) []byte {
 
 // Set stores a key after the unstable log is durable or known to be lost. In the latter case the
 // instance is already disconnected.
-func (l *groupLog) Set(key, val []byte) error {
-	_ = l.unstable.flush()
+func (s *voteStore) Set(key, val []byte) error {
+	_ = s.unstable.flush()
 	if string(key) == keyLastVoteFor {
-		return l.castVote(vote{term: l.voteTerm, candidate: val})
+		return s.castVote(vote{term: s.voteTerm, candidate: val})
 	}
-	return l.LogStore.Set(key, val)
+	return s.keys.Set(key, val)
 }
 
 // SetUint64 is like Set for an integer. It defers the term of a vote until Set stores the
 // candidate.
-func (l *groupLog) SetUint64(key []byte, n uint64) error {
+func (s *voteStore) SetUint64(key []byte, n uint64) error {
 	if string(key) == keyLastVoteTerm {
-		l.voteTerm = n
+		s.voteTerm = n
 		return nil
 	}
-	_ = l.unstable.flush()
+	_ = s.unstable.flush()
 	if string(key) == keyCurrentTerm {
-		return l.storeTerm(n)
+		return s.storeTerm(n)
 	}
-	return l.LogStore.SetUint64(key, n)
+	return s.keys.SetUint64(key, n)
 }
+
+// Get implements raft.StableStore.
+func (s *voteStore) Get(key []byte) ([]byte, error) { return s.keys.Get(key) }
 
 // GetUint64 hides an expected vote. The vote that it has replaced was in an earlier term, and no
 // longer matters.
-func (l *groupLog) GetUint64(key []byte) (uint64, error) {
-	if string(key) == keyLastVoteTerm && l.expected.term != 0 {
+func (s *voteStore) GetUint64(key []byte) (uint64, error) {
+	if string(key) == keyLastVoteTerm && s.expected.term != 0 {
 		return 0, nil
 	}
-	return l.LogStore.GetUint64(key)
+	return s.keys.GetUint64(key)
 }
 
 // storeTerm stores a term, together with the vote that is expected in it.
-func (l *groupLog) storeTerm(term uint64) error {
-	stored, err := l.currentTerm()
+func (s *voteStore) storeTerm(term uint64) error {
+	stored, err := s.currentTerm()
 	if err == nil && stored == term {
 		return nil // Raft's heartbeat handler stores the unchanged term while HoldTerm holds termMu.
 	}
-	l.termMu.Lock()
-	defer l.termMu.Unlock()
+	s.termMu.Lock()
+	defer s.termMu.Unlock()
 	var candidate []byte
-	if isNew := err == nil && term > stored; isNew && l.expectVote != nil {
-		candidate = l.expectVote(term)
+	if isNew := err == nil && term > stored; isNew && s.expectVote != nil {
+		candidate = s.expectVote(term)
 	}
 	if len(candidate) == 0 {
-		return l.LogStore.SetUint64([]byte(keyCurrentTerm), term)
+		return s.keys.SetUint64([]byte(keyCurrentTerm), term)
 	}
 	began := time.Now()
-	err = l.SetAll(map[string][]byte{keyLastVoteFor: candidate}, map[string]uint64{keyCurrentTerm: term, keyLastVoteTerm: term})
+	err = s.keys.SetAll(map[string][]byte{keyLastVoteFor: candidate}, map[string]uint64{keyCurrentTerm: term, keyLastVoteTerm: term})
 	if err == nil {
-		l.expected = vote{term: term, candidate: bytes.Clone(candidate), took: time.Since(began)}
+		s.expected = vote{term: term, candidate: bytes.Clone(candidate), took: time.Since(began)}
 	}
 	return err
 }
 
 // castVote returns when a vote is durable.
-func (l *groupLog) castVote(v vote) error {
-	v.took = l.expected.took
-	if stored := v.term == l.expected.term && bytes.Equal(v.candidate, l.expected.candidate); !stored {
+func (s *voteStore) castVote(v vote) error {
+	v.took = s.expected.took
+	if stored := v.term == s.expected.term && bytes.Equal(v.candidate, s.expected.candidate); !stored {
 		began := time.Now()
-		err := l.SetAll(map[string][]byte{keyLastVoteFor: v.candidate}, map[string]uint64{keyLastVoteTerm: v.term})
+		err := s.keys.SetAll(map[string][]byte{keyLastVoteFor: v.candidate}, map[string]uint64{keyLastVoteTerm: v.term})
 		if err != nil {
 			return err
 		}
 		v.took = time.Since(began)
 	}
-	l.expected = vote{}
+	s.expected = vote{}
 	v.cast = time.Now()
-	l.lastVote.Store(&v)
+	s.lastVote.Store(&v)
 	return nil
 }
 
 // currentTerm returns the stored term, or 0.
-func (l *groupLog) currentTerm() (uint64, error) {
-	term, err := l.GetUint64([]byte(keyCurrentTerm))
+func (s *voteStore) currentTerm() (uint64, error) {
+	term, err := s.GetUint64([]byte(keyCurrentTerm))
 	if err != nil && err.Error() == "not found" { // hashicorp/raft prescribes this text.
 		return 0, nil
 	}
@@ -145,10 +167,10 @@ func (l *groupLog) currentTerm() (uint64, error) {
 }
 
 // raiseTerm stores the term if it is higher than the current one.
-func (l *groupLog) raiseTerm(to uint64) error {
-	term, err := l.currentTerm()
+func (s *voteStore) raiseTerm(to uint64) error {
+	term, err := s.currentTerm()
 	if err != nil || term >= to {
 		return err
 	}
-	return l.SetUint64([]byte(keyCurrentTerm), to)
+	return s.SetUint64([]byte(keyCurrentTerm), to)
 }

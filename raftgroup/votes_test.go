@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -147,7 +148,7 @@ func TestCandidateStoresItsVoteFirst(t *testing.T) {
 
 // Raft does not see an expected vote, and the vote that it casts replaces that one.
 func TestExpectedVoteIsNotBinding(t *testing.T) {
-	b, l := newMemoryLog()
+	b, l := newMemoryVotes()
 	l.expectVote = func(uint64) []byte { return []byte("b") }
 	_ = l.raiseTerm(5)
 	if term, _ := l.GetUint64([]byte(keyLastVoteTerm)); term == 5 {
@@ -158,5 +159,50 @@ func TestExpectedVoteIsNotBinding(t *testing.T) {
 	term, _ := l.GetUint64([]byte(keyLastVoteTerm))
 	if candidate, _ := b.Get([]byte(keyLastVoteFor)); term != 5 || string(candidate) != "c" {
 		t.Errorf("the stored vote is for %q in term %d, want c in term 5", candidate, term)
+	}
+}
+
+func newMemoryVotes() (*brokenLog, *voteStore) {
+	b, l := newMemoryLog()
+	return b, &voteStore{keys: b, unstable: &l.unstable}
+}
+
+// The term of a vote is stored only with its candidate.
+func TestVoteTermWaitsForItsCandidate(t *testing.T) {
+	b, l := newMemoryVotes()
+	_ = b.SetUint64([]byte(keyLastVoteTerm), 2)
+	for i, step := range []struct {
+		write func() error
+		want  uint64
+	}{
+		{func() error { return l.SetUint64([]byte(keyLastVoteTerm), 5) }, 2},
+		{func() error { return l.Set([]byte(keyDiscardedEnd), nil) }, 2},
+		{func() error { return l.Set([]byte(keyLastVoteFor), []byte("c")) }, 5},
+	} {
+		err := step.write()
+		if got, _ := b.GetUint64([]byte(keyLastVoteTerm)); err != nil || got != step.want {
+			t.Errorf("after write %d, the vote has term %d, want %d: %v", i, got, step.want, err)
+		}
+	}
+}
+
+// The stored term never falls, and changes only while no heartbeat holds it.
+func TestTermOnlyRises(t *testing.T) {
+	b, l := newMemoryVotes()
+	writes := 0
+	b.onSetUint = func() {
+		writes++
+		if l.termMu.TryRLock() {
+			l.termMu.RUnlock()
+			t.Error("the term is written without its lock")
+		}
+	}
+	err := errors.Join(l.raiseTerm(5), l.raiseTerm(3), l.SetUint64([]byte(keyCurrentTerm), 5))
+	if term, _ := l.currentTerm(); err != nil || term != 5 || writes != 1 {
+		t.Errorf("the term is %d after %d writes: %v", term, writes, err)
+	}
+	b.err = errTest
+	if err := l.raiseTerm(1); err == nil {
+		t.Error("a term that cannot be read was overwritten")
 	}
 }
