@@ -13,6 +13,12 @@ import (
 // slowness is the evidence that the cluster is slow. Once it is confirmed, the renewer stays on the connection that has
 // replied late. It doubles the timeout unless the normal one has sufficed for the last reply. One late reply is not
 // enough: a node that has paused may fail next, and the renewal then needs its time for another node.
+//
+//	event                                         effect
+//	an overdue connection has its replies         late is set
+//	a repetition takes half its timeout or more   slowRepetition is set
+//	an attempt of the kind slowCluster fails      late is cleared
+//	an attempt succeeds within half its timeout   both are cleared
 type slowness struct {
 	late           bool // the server at addr has replied late
 	addr           int
@@ -30,7 +36,7 @@ func (s *slowness) record(plan batchPlan, result *batchResult, took time.Duratio
 	switch {
 	case fast && !failed:
 		*s = slowness{}
-	case failed && plan.slow:
+	case failed && plan.kind == slowCluster:
 		s.late = false
 	case !fast && plan.failures > 0:
 		s.slowRepetition = true

@@ -8,16 +8,41 @@ import (
 	"time"
 )
 
+// attemptKind says what the renewer knows before an attempt. A batch takes the greatest kind of its renewals.
+//
+//	kind          precheck            time for the replies
+//	ordinary      PING, if it is due  the timeout
+//	afterLoss     TIMESTAMP           twice the timeout
+//	afterTimeout  TIMESTAMP           twice the timeout; a TLS handshake gets no time of its own
+//	slowCluster   none                the timeout, and spareTime unless that has sufficed for the last reply
+type attemptKind int
+
+const (
+	ordinary     attemptKind = iota
+	afterLoss                // the connection of the last attempt broke before the reply
+	afterTimeout             // the last attempt waited for its reply in vain
+	slowCluster              // see slowness
+)
+
+// kindAfter returns the kind of the attempt that follows an error, which may be nil.
+func kindAfter(err error) attemptKind {
+	switch {
+	case !broken(err):
+		return ordinary
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return afterTimeout
+	}
+	return afterLoss
+}
+
 // batchPlan says how one attempt at a batch is made.
 type batchPlan struct {
-	addr       int
-	timeout    time.Duration
-	extra      time.Duration // for the replies of a server that may be slow
-	failures   int
-	unanswered bool // the last attempt got no reply
-	overdue    bool // it waited for that reply until its timeout
-	fresh      bool // see wantsNewConnection
-	slow       bool // the cluster is slow, so the attempt needs no precheck and no new connection
+	kind     attemptKind
+	addr     int
+	timeout  time.Duration
+	extra    time.Duration // for the replies of a server that may be slow
+	failures int
+	fresh    bool // see wantsNewConnection
 }
 
 // batchResult is the outcome of one attempt at a batch.
@@ -36,15 +61,14 @@ func (r *renewer) plan(batch []*schedule) batchPlan {
 	plan := batchPlan{addr: r.pool.leaderOf(batch[0].name), timeout: callTimeout, failures: batch[0].failures}
 	for _, s := range batch {
 		plan.timeout = min(plan.timeout, s.timeout())
-		plan.unanswered = plan.unanswered || broken(s.err)
-		plan.overdue = plan.overdue || broken(s.err) && errors.Is(s.err, os.ErrDeadlineExceeded)
+		plan.kind = max(plan.kind, kindAfter(s.err))
 		plan.fresh = plan.fresh || wantsNewConnection(s.err)
 	}
-	if plan.unanswered {
+	if plan.kind != ordinary {
 		plan.extra = plan.timeout
 	}
 	if r.slowness.confirmed() && !batch[0].check {
-		plan = batchPlan{addr: r.slowness.addr, timeout: plan.timeout, slow: true}
+		plan = batchPlan{addr: r.slowness.addr, timeout: plan.timeout, kind: slowCluster}
 		if !r.slowness.sufficed {
 			plan.extra = r.spareTime(batch, plan.timeout)
 		}
@@ -90,7 +114,7 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 	switch o := r.pool.o; {
 	case batch[0].check:
 		err = r.pool.onceApart(plan.addr, limit, plan.failures, exchange)
-	case o.Spread && o.TLS != nil && !plan.overdue:
+	case o.Spread && o.TLS != nil && plan.kind != afterTimeout:
 		err = r.pool.onceReserved(plan.addr, 0, plan.fresh, afterHandshake(plan.timeout, limit, exchange))
 	default:
 		err = r.pool.onceReserved(plan.addr, limit, plan.fresh, exchange)
@@ -131,7 +155,7 @@ func transientError(errs []error) error {
 // precheck connects and checks the server before it gets a batch of renewals. That tells a failed server from a failed
 // partition, which saves splitting the batch.
 func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan batchPlan) error {
-	if plan.slow {
+	if plan.kind == slowCluster {
 		return c.connect(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, plan.timeout)
@@ -142,7 +166,7 @@ func (r *renewer) precheck(ctx context.Context, c *Client, renewals int, plan ba
 	c.conn.onLate = r.lateHandler(nil, time.Time{})
 	var err error
 	switch {
-	case plan.unanswered:
+	case plan.kind != ordinary:
 		_, err = c.Do(ctx, "TIMESTAMP")
 	case renewals > 1 && !c.conn.trusted():
 		err = c.ping(ctx)

@@ -42,14 +42,14 @@ func releaseAsHolder(p *command.Parser, held *op.LeaseHeld, release *op.LockRele
 
 // runRelease runs UNLOCK with LEASE and HOLDER as a transaction. If there is nothing to release, it only checks the holder.
 func runRelease(ctx context.Context, c *command.Call, held *op.LeaseHeld, release *op.LockRelease) (err error) {
-	pre, released := command.Preconditions{Holder: held}, false
+	pre, free := command.Preconditions{Holder: held}, false
 	if !c.InTxn {
-		released, err = c.Lessor.Released(ctx, release)
+		free, err = c.Lessor.WriteBarrierIfFree(ctx, release)
 	}
 	switch {
 	case err != nil:
 		return err
-	case !released:
+	case !free:
 		return pre.Request(release, command.ReplyDone).Run(ctx, c)
 	}
 	if _, err = pre.Run(ctx, c, nil); err == nil {

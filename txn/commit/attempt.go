@@ -93,6 +93,9 @@ func (a *attempt) parallelParts(anchors []op.Name, expiry op.Timestamp, commands
 }
 
 // decide sends the commit point, and returns its outcomes and the commit timestamp. at is 0 if there is an error.
+//
+// In a parallel commit, the commit point is one operation for each part. Each returns the record that it has written, and
+// these records decide together. Any other commit point is a single operation, which returns no record and decides alone.
 func (a *attempt) decide(ops []op.Op) (out []op.Outcome, at op.Timestamp, err error) {
 	out = a.prepare(ops)
 	var records []*op.TxnState
@@ -102,13 +105,14 @@ func (a *attempt) decide(ops []op.Op) (out []op.Outcome, at op.Timestamp, err er
 		}
 		records = append(records, out[i].Txn)
 	}
+	parallel := records[0] != nil
 	switch {
 	case slices.ContainsFunc(out, refused):
 		return out, 0, PhaseError(out)
 	case slices.ContainsFunc(out, inDoubt):
 		at, err = a.recover()
 		return out, at, err
-	case records[0] == nil: // not a parallel commit
+	case !parallel:
 		return out, out[0].TS, nil
 	}
 	decision := txn.Decision(a.id, records)

@@ -106,13 +106,21 @@ func (t *tx) advanceToNow(ctx context.Context) error {
 // covers reports whether a range lies within a locked one.
 func (l *lockSet) covers(s *op.ScannedRange) bool {
 	for i := range l.scans {
-		if within := &l.scans[i]; within.Space == s.Space && op.Selects(within.Prefix, s.Prefix) &&
-			fsm.Compare(s.From, within.From) >= 0 && (fsm.IsEnd(within.To) || !fsm.IsEnd(s.To) && fsm.Compare(s.To, within.To) <= 0) &&
-			bytes.Compare(s.Start, within.Start) >= 0 && (len(within.End) == 0 || len(s.End) > 0 && bytes.Compare(s.End, within.End) <= 0) {
+		if containsRange(&l.scans[i], s) {
 			return true
 		}
 	}
 	return false
+}
+
+// containsRange reports whether every name that inner selects is also in outer.
+func containsRange(outer, inner *op.ScannedRange) bool {
+	hasPrefix := outer.Space == inner.Space && op.Selects(outer.Prefix, inner.Prefix)
+	beginsWithin := fsm.Compare(inner.From, outer.From) >= 0 && bytes.Compare(inner.Start, outer.Start) >= 0
+	slotsEndWithin := fsm.IsEnd(outer.To) || (!fsm.IsEnd(inner.To) && fsm.Compare(inner.To, outer.To) <= 0)
+	namesEndWithin := len(outer.End) == 0 || (len(inner.End) > 0 && bytes.Compare(inner.End, outer.End) <= 0)
+	endsWithin := slotsEndWithin && namesEndWithin
+	return hasPrefix && beginsWithin && endsWithin
 }
 
 // acquire requests locks until they are granted. The wait queue is ordered by start timestamp, so a

@@ -222,13 +222,13 @@ func (k *keeper) renewDue(due time.Duration) {
 
 // renew does not wait for intents, because the rest of the batch would wait too.
 func (k *keeper) renew(batch []*kept) {
-	ops, last := make([]op.Op, len(batch)), make([]bool, len(batch))
+	ops, final := make([]op.Op, len(batch)), make([]bool, len(batch))
 	k.mu.Lock()
 	for i, e := range batch {
 		o := &op.LeaseRenew{ID: e.id, Caller: admin, SetSlack: true, Binding: e.binding}
 		ops[i] = o
-		last[i] = e.conn == nil
-		if !last[i] {
+		final[i] = e.conn == nil // The connection has closed, so this renewal only removes the slack.
+		if !final[i] {
 			o.SlackMilli = SlackMilli(e.ttlMilli)
 		}
 	}
@@ -239,8 +239,10 @@ func (k *keeper) renew(batch []*kept) {
 	defer k.mu.Unlock()
 	for i, e := range batch {
 		applied := out[i].Err == nil && out[i].Status == op.OK
+		ended := applied && !out[i].Done
+		rebound := out[i].Status == op.Mismatch // Another client has adopted the lease.
 		switch {
-		case last[i] || applied && !out[i].Done || out[i].Status == op.Mismatch:
+		case final[i], ended, rebound:
 			k.drop(e)
 		case !applied:
 			k.schedule(e, renewRetry)

@@ -39,15 +39,18 @@ func (s *Service) Contended(ctx context.Context, o *op.LockAcquire) (bool, error
 	return queued || record.Status == op.Conflict || taken, unavailable(cmp.Or(queue.Err, record.Err))
 }
 
-// Released reports whether a release finds no hold, and has then raised its barrier. It writes no intent, so the
-// repetition of a slow release does not delay the lock's next holder. After false, the caller must run the release.
-func (s *Service) Released(ctx context.Context, o *op.LockRelease) (bool, error) {
+// noHoldToken is below every timestamp, so a release with it matches no hold and only writes its barrier.
+const noHoldToken = 1
+
+// WriteBarrierIfFree does the work of a release whose owner has no hold, and reports whether it has done so. It writes no
+// intent, so the repetition of a slow release does not delay the lock's next holder. After false, the caller must run the release.
+func (s *Service) WriteBarrierIfFree(ctx context.Context, o *op.LockRelease) (free bool, err error) {
 	if s.hasGuards() {
 		return false, nil
 	}
 	info := &op.LockInfo{Name: o.Name, Owner: o.Owner}
-	barrier := &op.LockRelease{Name: o.Name, Owner: o.Owner, Token: 1} // No hold has this token.
-	for _, ops := range [][]op.Op{{info}, {barrier, info}} {           // A grant can come between the first read and the barrier.
+	barrier := &op.LockRelease{Name: o.Name, Owner: o.Owner, Token: noHoldToken}
+	for _, ops := range [][]op.Op{{info}, {barrier, info}} { // A grant can come between the first read and the barrier.
 		results, err := do(ctx, s.router, ops...)
 		if err != nil || results[len(ops)-1].Found {
 			return false, unavailable(err)

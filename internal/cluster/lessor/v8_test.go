@@ -38,7 +38,7 @@ func TestReleaseWithoutAHoldOnlyRaisesItsBarrier(t *testing.T) {
 		o := &op.LockAcquire{Name: []byte("l"), Owner: []byte("me"), TTLMilli: 60000}
 		o.Since = w.Nodes[0].Router().Since(o.Name)
 		release := &op.LockRelease{Name: o.Name, Owner: o.Owner}
-		w.is("a free lock", true)(w.lessor().Released(t.Context(), release))
+		w.is("a free lock", true)(w.lessor().WriteBarrierIfFree(t.Context(), release))
 		if out := w.Nodes[0].Router().Do(t.Context(), []op.Op{o})[0]; out.Done {
 			t.Error("a request from before the release has acquired the lock")
 		}
@@ -46,8 +46,8 @@ func TestReleaseWithoutAHoldOnlyRaisesItsBarrier(t *testing.T) {
 		grant := func() { w.Do(0, &op.LockAcquire{Name: o.Name, Owner: o.Owner, TTLMilli: 60000}) }
 		overtaken := lessor.New(&interruptedRouter{w.Nodes[0].Router(), grant}, w.coords[0], lessor.NewWaits(rpc.Peers{}))
 		defer overtaken.Close()
-		w.is("a grant just before the barrier", false)(overtaken.Released(t.Context(), release))
-		w.is("a hold", false)(w.lessor().Released(t.Context(), release))
+		w.is("a grant just before the barrier", false)(overtaken.WriteBarrierIfFree(t.Context(), release))
+		w.is("a hold", false)(w.lessor().WriteBarrierIfFree(t.Context(), release))
 		w.expect(0, 1)
 	})
 }
