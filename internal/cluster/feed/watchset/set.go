@@ -1,7 +1,7 @@
 // Package watchset holds the watches of one connection, for KWATCH.
 //
-// A watch waits for one page at a time. When the client takes that page, the watch ends, or waits for the next one if
-// the set keeps its watches. The set holds pages only within a budget. It drops any other page, and reads it again
+// A watch waits for one page at a time, and ends when the client takes that page. If the set keeps its watches, it
+// waits for the next page once the client asks for further events. The set holds pages only within a budget. It drops any other page, and reads it again
 // once the client has made room. That loses nothing, because the watch keeps its position.
 package watchset
 
@@ -69,7 +69,8 @@ const (
 //	advanced       Take                            none
 //	none/advanced  its outcome arrives             ready, or queued if the page is dropped
 //	ready          holdTime passes without a Take  queued, if it has a page
-//	ready          Take                            none if the set keeps it; otherwise it leaves the set
+//	ready          Take                            taken if the set keeps it; otherwise it leaves the set
+//	taken          the next Await or Take          none
 type watch[R any] struct {
 	tag     string
 	request R
@@ -102,7 +103,7 @@ type Set[R any] struct {
 	// the feed under mu.
 	mu                      sync.Mutex
 	watches                 map[string]*watch[R]
-	queued, advanced, ready list.List
+	queued, advanced, ready, taken list.List
 	window                  window
 
 	account   *memory.Account
@@ -192,6 +193,7 @@ var errCancelled = fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)
 func (s *Set[R]) Await(ctx context.Context, done func(op.Outcome)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.resumeTaken()
 	if s.ready.Len() > 0 {
 		done(op.Outcome{})
 		return
@@ -220,6 +222,7 @@ func (s *Set[R]) Await(ctx context.Context, done func(op.Outcome)) {
 func (s *Set[R]) Take(maxBytes int) (events []Event[R]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.resumeTaken()
 	for s.advanced.Len()+s.ready.Len() > 0 {
 		next := s.advanced.Front() // These are rare, and busy watches must not keep them waiting.
 		if next == nil {
@@ -261,8 +264,17 @@ func (s *Set[R]) passOutcome(w *watch[R]) {
 	}
 	w.query.Since = w.outcome.TS
 	s.release(w)
-	w.moveTo(nil)
-	s.begin(w, resuming)
+	w.moveTo(&s.taken)
+}
+
+// resumeTaken starts the waits that follow the last Take. They did not start then, because the client may cancel such a watch
+// before its next request, and the read of a backlog would be wasted.
+func (s *Set[R]) resumeTaken() {
+	for s.taken.Len() > 0 {
+		w := s.taken.Front().Value.(*watch[R])
+		w.moveTo(nil)
+		s.begin(w, resuming)
+	}
 }
 
 // begin starts the wait for a watch's next page. The call has the given kind, unless the watch may have a large backlog.

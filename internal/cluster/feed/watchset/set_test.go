@@ -260,7 +260,7 @@ func TestUnansweredReadsDoNotFillTheWindow(t *testing.T) {
 	})
 }
 
-func TestKeptWatchWaitsOnceItsPageIsTaken(t *testing.T) {
+func TestKeptWatchWaitsOnceTheClientAsksAgain(t *testing.T) {
 	withSet(t, 1<<30, 0, func(f *fixture) {
 		f.keeps = true
 		now := op.FromUnixMilli(time.Now().UnixMilli())
@@ -275,6 +275,12 @@ func TestKeptWatchWaitsOnceItsPageIsTaken(t *testing.T) {
 			if e := f.Take(0); len(e) != 1 || f.heldBytes != 0 {
 				f.t.Fatalf("the events are %v, and %d bytes remain", e, f.heldBytes)
 			}
+			f.wantReads(0)
+			if i == 0 {
+				f.Take(0)
+			} else {
+				f.Await(f.t.Context(), func(op.Outcome) {})
+			}
 		}
 		f.wantReads(1)[0].done(op.Outcome{Err: router.ErrTryAgain})
 		if e := f.Take(0); len(e) != 1 || e[0].Position != now+3 || f.Len() != 0 {
@@ -287,6 +293,7 @@ func TestKeptWatchesWithABacklogStayInTheWindow(t *testing.T) {
 	withSet(t, 1<<30, 1, func(f *fixture) {
 		f.keeps = true
 		f.wantReads(1)[0].page(100)
+		f.Take(0)
 		f.Take(0)
 		if r := f.wantReads(1)[0]; r.resumes || r.since != 11 || f.window.used != 1 {
 			f.t.Errorf("the next read is %+v, and the window has %d", r, f.window.used)
