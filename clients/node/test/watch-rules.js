@@ -94,7 +94,6 @@ async function busyWatch(client, server) {
 async function emitAndSettle(server, ...event) {
   server.emit("a", ...event);
   await sleep(2);
-  await sleep(1);
 }
 
 for (const [keeps, others, verbs] of [[true, [], "READ"], [true, ["b"], "READ"], [false, [], "ADD,READ"]]) {
@@ -108,7 +107,7 @@ for (const [keeps, others, verbs] of [[true, [], "READ"], [true, ["b"], "READ"],
       await sleep(1000);
       server.emit("a", position, page(position));
       assert.equal((await next).value.timestamp, position);
-      await sleep(19);
+      await sleep(4);
     }
     assert.equal(server.received("KWATCH").map(([, verb]) => verb).join(), verbs);
   });
@@ -124,7 +123,7 @@ simulated("a stalled consumer uses up its credit", async (client, server) => {
   assert.deepEqual(added(server), ["other@5", "a@5", "a@8"]);
 });
 
-for (const [absence, leave] of [["has left", (watch) => watch.return()], ["is busy", () => sleep(20)]]) {
+for (const [absence, leave] of [["has left", (watch) => watch.return()], ["is busy", () => sleep(5)]]) {
   simulated(`the next batch cancels the watch of a consumer that ${absence}`, async (client, server) => {
     await leave(await busyWatch(client, server));
     await sleep(2);
@@ -328,7 +327,7 @@ simulated("an aborted watch closes the connection that its consumer has opened",
   const before = open(server).length;
   controller.abort();
   await sleep(1);
-  assert.equal(open(server).length, before - 2);
+  assert.equal(open(server).length, before - 3);
 });
 
 simulated("a watch can start directly after the last one was aborted", async (client, server) => {

@@ -863,6 +863,23 @@ class Watches(unittest.TestCase):
                 asyncio.run(watch())
             asyncio.run(client.close())
 
+    def test_a_loop_that_stops_after_a_page_leaks_no_connection(self) -> None:
+        async def first_commit() -> kahuna.Commit:
+            return await anext(client.watch(self.name, since=since))
+
+        since = operator("TIMESTAMP")
+        operator("SET", self.name, 1)
+        client = kahuna.aio.Client(ADDR, timeout=PATIENCE, client_name=self.name)
+        self.enterContext(mock.patch("kahuna._multiplexer._CONSUMER_TIME", PATIENCE))
+        with self.assertLogs("asyncio"):  # of the pending tasks
+            for _ in range(3):
+                with contextlib.closing(asyncio.new_event_loop()) as loop:
+                    loop.run_until_complete(first_commit())
+            asyncio.run(client.get(self.name))
+            asyncio.run(client.close())
+            gc.collect()
+        until(lambda: f"name={self.name}" not in operator("CLIENT", "LIST").decode())
+
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):

@@ -1244,7 +1244,7 @@ class Watches(unittest.TestCase):
         for position in (101, 102):
             asyncio.get_running_loop().call_later(1, server.notify, "a", position)
             await anext(watch)
-            await asyncio.sleep(0.021)
+            await asyncio.sleep(0.006)
             await client.get("a")
             self.assertEqual((watched(server), len(asyncio.all_tasks())), ([("first:1", [])], 1))
         self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a"], ["a", "SINCE", "101"]])
@@ -1260,7 +1260,7 @@ class Watches(unittest.TestCase):
                     server.calls.clear()
                     asyncio.get_running_loop().call_later(1, server.notify, "a", position)
                     self.assertEqual((await anext(watch)).timestamp, position)
-                    await asyncio.sleep(0.019)
+                    await asyncio.sleep(0.004)
                 self.assertEqual([command[1] for command in server.received("")], verbs)
             await asyncio.gather(*waits, return_exceptions=True)
 
@@ -1276,7 +1276,7 @@ class Watches(unittest.TestCase):
 
     @simulated
     async def test_the_next_batch_cancels_the_watch_of_an_absent_consumer(self, _: Client, server: Server) -> None:
-        for absence in (lambda watch: watch.aclose()), (lambda _: asyncio.sleep(0.021)):
+        for absence in (lambda watch: watch.aclose()), (lambda _: asyncio.sleep(0.006)):
             async with Client("first:1") as client:
                 watch = await busy_watch(client, server)
                 await absence(watch)
@@ -1332,7 +1332,7 @@ class Watches(unittest.TestCase):
         watches = [client.watch("a"), client.watch("a")]
         asyncio.get_running_loop().call_later(1, server.notify, "a", 101)
         await asyncio.gather(*map(anext, watches))
-        await asyncio.sleep(0.021)
+        await asyncio.sleep(0.006)
         self.assertEqual(watched(server), [("first:1", [])])
 
     @simulated
