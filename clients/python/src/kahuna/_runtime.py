@@ -244,11 +244,10 @@ class AsyncRuntime:
             return True
         if self._loop is not None and not self._loop.is_closed() and self._pid == os.getpid():
             raise RuntimeError("this client is in use by another event loop; create one client for each loop")
-        if self._pid == os.getpid():
-            for task in self._tasks.copy():  # a loop can be closed while it has tasks, which still own connections
-                self._tasks.discard(task)
-                with contextlib.suppress(RuntimeError):  # its cleanup may need that loop
-                    cast(Coroutine[Any, Any, Any], task.get_coro()).close()
+        for task in [task for task in self._tasks if task.get_loop().is_closed()]:  # it may still own a connection
+            self._tasks.discard(task)
+            with contextlib.suppress(RuntimeError):  # its cleanup may need that loop
+                cast(Coroutine[Any, Any, Any], task.get_coro()).close()
         self._loop = loop
         self._pid = os.getpid()
         return False
