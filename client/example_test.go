@@ -86,7 +86,9 @@ func ExamplePool_Grant() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := pool.Set(ctx, "service/web/7", "10.0.0.7:80", client.WithLease(lease.ID())); err != nil {
+	// No other process writes this key. One that did would move the key to its own lease.
+	key := fmt.Sprint("service/web/", lease.ID())
+	if _, err := pool.Set(ctx, key, "10.0.0.7:80", client.WithLease(lease.ID())); err != nil {
 		log.Fatal(err)
 	}
 	instances, _, err := pool.List(ctx, "service/web/")
@@ -98,7 +100,7 @@ func ExamplePool_Grant() {
 	if err := lease.Revoke(ctx); err != nil {
 		log.Fatal(err)
 	}
-	_, err = pool.Get(ctx, "service/web/7")
+	_, err = pool.Get(ctx, key)
 	fmt.Println(err)
 	// Output:
 	// 10.0.0.7:80

@@ -23,13 +23,17 @@ func runRegister(ctx context.Context, pool *client.Pool, args []string) error {
 
 // register keeps a service instance registered until ctx ends or its lease is lost. If the process
 // dies, the server removes the entry when the lease expires.
+//
+// The key is named for the lease, so that no other process writes it. With a key named for the address, a
+// second copy of the instance would move the key to its own lease, and delete it by exiting.
 func register(ctx context.Context, pool *client.Pool, service, address string) error {
 	lease, err := pool.Grant(ctx, 10*time.Second)
 	if err != nil {
 		return err
 	}
 	defer lease.Revoke(ctx) // after an error it expires
-	if _, err := pool.Set(ctx, servicePrefix(service)+address, address, client.WithLease(lease.ID())); err != nil {
+	key := fmt.Sprint(servicePrefix(service), lease.ID())
+	if _, err := pool.Set(ctx, key, address, client.WithLease(lease.ID())); err != nil {
 		return err
 	}
 	fmt.Println("registered with lease", lease.ID())
@@ -44,10 +48,24 @@ func register(ctx context.Context, pool *client.Pool, service, address string) e
 // runDiscover prints the addresses of all instances, read from one snapshot.
 func runDiscover(ctx context.Context, pool *client.Pool, args []string) error {
 	instances, _, err := pool.List(ctx, servicePrefix(args[0]))
-	for _, instance := range instances {
-		fmt.Println(instance.Value)
+	for _, address := range distinct(addressesByKey(instances)) {
+		fmt.Println(address)
 	}
 	return err
+}
+
+func addressesByKey(instances []client.KeyValue) map[string]string {
+	addresses := map[string]string{}
+	for _, instance := range instances {
+		addresses[instance.Key] = instance.Value
+	}
+	return addresses
+}
+
+// distinct returns each address once, in order. An instance that has restarted after a crash has two
+// keys until its earlier lease expires.
+func distinct(addresses map[string]string) []string {
+	return slices.Compact(slices.Sorted(maps.Values(addresses)))
 }
 
 // runFollow prints the addresses of all instances after each change, until it is interrupted.
@@ -64,11 +82,8 @@ func follow(ctx context.Context, pool *client.Pool, service string, update func(
 	if err != nil {
 		return err
 	}
-	addresses := map[string]string{} // by key
-	for _, instance := range instances {
-		addresses[instance.Key] = instance.Value
-	}
-	update(slices.Sorted(maps.Values(addresses)))
+	addresses := addressesByKey(instances)
+	update(distinct(addresses))
 	for commit, err := range pool.Watch(ctx, servicePrefix(service), at) {
 		if err != nil {
 			return err
@@ -80,7 +95,7 @@ func follow(ctx context.Context, pool *client.Pool, service string, update func(
 				addresses[change.Key] = change.Value
 			}
 		}
-		update(slices.Sorted(maps.Values(addresses)))
+		update(distinct(addresses))
 	}
 	return nil
 }

@@ -3,7 +3,12 @@
 # when the command exits, or 10 s after its machine dies. If the lease is lost, the command is stopped (exit code 74).
 #
 #   register.sh SERVICE HOST:PORT COMMAND [ARGUMENT...]
-#   kahuna kv list service/SERVICE/                   # all instances, one consistent snapshot
+#   kahuna kv list service/SERVICE/ | cut -f 2 | sort -u    # all addresses, from one snapshot
+#
+# The key has a random name, so that no other process writes it. With a key named for the address, a second copy of the
+# instance would move the key to its own lease, and delete it by exiting.
+set -e
 service=$1 address=$2
 shift 2
-exec kahuna lease --key "service/$service/$address=$address" --ttl 10s -- "$@"
+id=$(od -An -N8 -tx8 /dev/urandom)
+exec kahuna lease --key "service/$service/${id##* }=$address" --ttl 10s -- "$@"

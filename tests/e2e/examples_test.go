@@ -160,6 +160,11 @@ func TestExamples(t *testing.T) {
 		e := &examples{t, e.s, e.goes}
 		e.discovery()
 	})
+	t.Run("second copy of an instance", func(t *testing.T) {
+		e := &examples{t, e.s, e.goes}
+		e.secondCopy("register")
+		e.secondCopy("register.sh", "sh", "-c", "echo; exec sleep 600")
+	})
 	t.Run("leader election", func(t *testing.T) {
 		e := &examples{t, e.s, e.goes}
 		e.election()
@@ -228,6 +233,29 @@ func (e *examples) discovery() {
 		e.t.Error(err)
 	}
 	e.until("[]")
+}
+
+// secondCopy starts an example twice for one address. Consumers must see that address once, both while
+// the second copy runs and after it has exited.
+func (e *examples) secondCopy(example string, command ...string) {
+	service := "copies-of-" + example
+	register := func() *exec.Cmd {
+		cmd, out := e.begins(nil, append([]string{example, service, "a:1"}, command...)...)
+		e.line(out) // The instance is registered.
+		return cmd
+	}
+	register()
+	second := register()
+	e.runs("a:1\n", 0, "discover", service)
+	_, updates := e.begins(nil, "follow", service)
+	if got := e.line(updates); got != "[a:1]" {
+		e.t.Errorf("%s: with two copies, the consumer prints %s, want [a:1]", example, got)
+	}
+
+	second.Process.Signal(syscall.SIGTERM)
+	if got := e.line(updates); got != "[a:1]" {
+		e.t.Errorf("%s: after the second copy, the consumer prints %s, want [a:1]", example, got)
+	}
 }
 
 // until waits until the service "web" has exactly the given instances.
