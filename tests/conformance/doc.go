@@ -6,5 +6,5 @@
 // time, so they share its faults. Meanwhile they increment one counter under one lock.
 //
 // The Python and Node.js agents use the packages as users do, installed from a wheel and a tarball.
-// The tests also run the examples in the READMEs, and the tests in clients/python and clients/node.
+// The tests also run the examples in the READMEs and the guides, and the tests in clients/python and clients/node.
 package conformance

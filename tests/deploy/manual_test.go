@@ -70,9 +70,12 @@ func missingPages(t *testing.T, source, installed fs.FS) []string {
 	})
 }
 
-// checkManual checks that every cited page exists below dir.
+// checkManual checks that the index and every cited page exist below dir.
 func checkManual(t *testing.T, dir string) {
 	t.Helper()
+	if _, err := fs.Stat(os.DirFS(dir), "docs/README.md"); err != nil {
+		t.Errorf("the manual in %s has no index: %v", dir, err)
+	}
 	if missing := missingPages(t, os.DirFS(root), os.DirFS(dir)); len(missing) > 0 {
 		t.Errorf("messages cite %q, which %s lacks", missing, dir)
 	}

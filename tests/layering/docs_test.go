@@ -11,9 +11,11 @@ import (
 	"testing/fstest"
 )
 
+// links matches a relative link. Its groups are the file and the heading.
+var links = regexp.MustCompile(`\]\(([^):# ]*)(?:#([^) ]*))?\)`)
+
 // brokenLinks returns the relative links in Markdown files whose file or heading does not exist.
 func brokenLinks(root fs.FS) (broken []string, err error) {
-	links := regexp.MustCompile(`\]\(([^):# ]*)(?:#([^) ]*))?\)`)
 	err = fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || path.Ext(name) != ".md" {
 			return err
@@ -49,5 +51,37 @@ func TestDocLinks(t *testing.T) {
 	broken, err := brokenLinks(fstest.MapFS{"a.md": {Data: []byte("# A, b\n[1](a.md#a-b) [2](b.md) [3](#c)")}})
 	if want := []string{"a.md: b.md", "a.md: #c"}; err != nil || !slices.Equal(broken, want) {
 		t.Errorf("negative control: got %q, %v; want %q", broken, err, want)
+	}
+}
+
+// unlistedPages returns the pages of a manual to which neither its README.md nor that of their own directory links.
+func unlistedPages(manual fs.FS) (unlisted []string, err error) {
+	lists := func(dir, page string) bool {
+		index, _ := fs.ReadFile(manual, path.Join(dir, "README.md")) // a missing index lists nothing
+		return slices.ContainsFunc(links.FindAllStringSubmatch(string(index), -1), func(m []string) bool {
+			return path.Join(dir, m[1]) == page
+		})
+	}
+	err = fs.WalkDir(manual, ".", func(name string, _ fs.DirEntry, err error) error {
+		isPage := path.Ext(name) == ".md" && name != "README.md"
+		if isPage && !lists(".", name) && !lists(path.Dir(name), name) {
+			unlisted = append(unlisted, name)
+		}
+		return err
+	})
+	return unlisted, err
+}
+
+func TestIndexListsEveryPage(t *testing.T) {
+	if unlisted, err := unlistedPages(os.DirFS("../../docs")); err != nil || len(unlisted) > 0 {
+		t.Errorf("docs/README.md does not link to %q (%v); add each page under its task", unlisted, err)
+	}
+	unlisted, err := unlistedPages(fstest.MapFS{
+		"README.md":     {Data: []byte("[1](a.md#top) [2](adr/README.md)")},
+		"adr/README.md": {Data: []byte("[3](b.md)")},
+		"a.md":          {}, "b.md": {}, "adr/b.md": {}, "adr/c.md": {},
+	})
+	if want := []string{"adr/c.md", "b.md"}; err != nil || !slices.Equal(unlisted, want) {
+		t.Errorf("negative control: got %q, %v; want %q", unlisted, err, want)
 	}
 }
