@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/redis/rueidis"
@@ -40,5 +41,30 @@ func TestRueidis(t *testing.T) {
 		}
 	case err := <-lost:
 		t.Error(err)
+	}
+}
+
+// TestRueidisNeedsForceSingleClient checks both columns of the library's row in docs/guide/clients.md.
+func TestRueidisNeedsForceSingleClient(t *testing.T) {
+	if err := connect(t).MSet(t.Context(), "ru:color", "green", "ru:size", "9").Err(); err != nil {
+		t.Fatal(err)
+	}
+	getBoth := func(single bool) (result string) {
+		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, ForceSingleClient: single})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		defer func() {
+			if recover() != nil {
+				result = "panic"
+			}
+		}()
+		return fmt.Sprint(c.Do(t.Context(), c.B().Mget().Key("ru:color", "ru:size").Build()).AsStrSlice())
+	}
+	for single, want := range map[bool]string{true: "[green 9] <nil>", false: "panic"} {
+		if got := getBoth(single); got != want {
+			t.Errorf("with ForceSingleClient %v, MGET gives %s, want %s", single, got, want)
+		}
 	}
 }

@@ -196,6 +196,8 @@ def cluster():
         same(p.execute(), ["x"] * len(names), "pipeline")
     same(c.eval("return redis.call('get', KEYS[1])", 1, "pyc:1"), "x", "eval")
     same(c.execute_command("LOCK", "pyc:lock", "me", 60000) > 0, True, "LOCK")
+    for command in ("LEASE", "GRANT", 1000), ("TIMESTAMP",):
+        same(c.execute_command(*command, target_nodes=c.RANDOM) > 0, True, f"{command[0]} with target_nodes")
     same(sum(c.delete(name) for name in names), len(names), "delete")
     c.close()
 

@@ -16,7 +16,7 @@ import redis.clients.jedis.HostAndPortMapper;
 import redis.clients.jedis.RedisClusterClient;
 import redis.clients.jedis.UnifiedJedis;
 
-/** Checks the table of repeated writes in docs/guide/clients.md. The proxies lose one reply for each key. */
+/** Checks the settings against repeated writes in docs/guide/clients.md. The proxies lose one reply for each key. */
 final class LostReplies {
     private final UnifiedJedis reader;
 
