@@ -23,7 +23,7 @@ Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it cou
 65 rejected by the server; 77 permission denied.
 
 EXAMPLES:
-   kahuna lease --key service/web/7=10.0.0.7:80 -- ./serve    # registered while it runs`
+   kahuna lease --key "service/web/$(uuidgen)=10.0.0.7:80" -- ./serve    # registered while it runs, under a key of its own`
 
 // keyList collects repeated --key flags. Unlike a slice flag, it does not split values at commas.
 type keyList []lockrun.Key
