@@ -1,0 +1,190 @@
+package kvfile
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+const knownFormats = "the file must be the output of kahuna kv export, consul kv export, or etcdctl get --prefix -w json"
+
+// parser reads the JSON of all formats as a stream. Unlike encoding/json, its decoder refuses invalid UTF-8 and
+// repeated members, either of which would silently change a value.
+type parser struct {
+	in      *input
+	decoder *jsontext.Decoder
+	file    *File
+}
+
+// parse recognizes the format, and adds all records to p.file.
+func (p *parser) parse() error {
+	var err error
+	switch p.decoder.PeekKind() {
+	case '{':
+		err = p.parseObjects()
+	case '[':
+		err = p.parseArray()
+	default:
+		return p.refuseStart()
+	}
+	if err != nil {
+		return err
+	}
+	_, err = p.decoder.ReadToken()
+	switch {
+	case err == io.EOF:
+		return nil
+	case err != nil:
+		return p.explain(err)
+	}
+	return fmt.Errorf("line %d: more follows the end of the export; move it before the end, or import each export by itself", p.line())
+}
+
+// refuseStart returns the error for a file that begins with neither an object nor an array.
+func (p *parser) refuseStart() error {
+	_, err := p.decoder.ReadToken()
+	_, invalid := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case err == io.EOF:
+		return errors.New("the file is empty; check the command that wrote it")
+	case err != nil && !invalid:
+		return err
+	}
+	return fmt.Errorf("line %d: this is not an export; %s", p.line(), knownFormats)
+}
+
+// parseObjects reads a file that begins with an object.
+func (p *parser) parseObjects() error {
+	first, err := p.readObject(p.parseEtcdKeys)
+	switch {
+	case err != nil:
+		return err
+	case first.has("header") || first.has("kvs"):
+		return checkEtcdReply(first)
+	case first.has(headerMember):
+		return p.parseExport(first)
+	}
+	return fmt.Errorf("line %d: no export begins with this object; %s", first.line, knownFormats)
+}
+
+// parseArray reads an export of Consul, or one of Kahuna that jq --slurp has put into an array.
+func (p *parser) parseArray() error {
+	return p.readArray(func(o *object) error {
+		_, read := p.decoder.StackIndex(1)
+		if read > 1 || !o.has(headerMember) {
+			return p.addConsulKey(o)
+		}
+		if err := p.parseExport(o); err != nil {
+			return err
+		}
+		if p.decoder.PeekKind() == '{' {
+			return fmt.Errorf("line %d: more follows the end of the export; import each export by itself", p.line())
+		}
+		return nil
+	})
+}
+
+// readArray reads an array of objects.
+func (p *parser) readArray(each func(*object) error) error {
+	if err := p.expect('['); err != nil {
+		return err
+	}
+	for p.decoder.PeekKind() != ']' {
+		o, err := p.readObject(nil)
+		if err != nil {
+			return err
+		}
+		if err := each(o); err != nil {
+			return err
+		}
+	}
+	return p.expect(']')
+}
+
+// readObject reads an object, and skips the content of nested values. If readKVs is not nil, it reads
+// the value of the member "kvs", which can be larger than the memory.
+func (p *parser) readObject(readKVs func() error) (*object, error) {
+	if err := p.expect('{'); err != nil {
+		return nil, err
+	}
+	o := &object{line: p.line()}
+	for p.decoder.PeekKind() != '}' {
+		name, err := p.readToken()
+		if err != nil {
+			return nil, err
+		}
+		m := member{name: name.String()}
+		m.kind = p.decoder.PeekKind()
+		switch {
+		case m.name == "kvs" && readKVs != nil:
+			err = readKVs()
+		case m.kind == '{' || m.kind == '[':
+			err = p.explain(p.decoder.SkipValue())
+		default:
+			m.text, err = p.readText()
+		}
+		if err != nil {
+			return nil, err
+		}
+		o.members = append(o.members, m)
+	}
+	return o, p.expect('}')
+}
+
+// readText reads a value that is neither an object nor an array.
+func (p *parser) readText() (string, error) {
+	token, err := p.readToken()
+	if err != nil {
+		return "", err
+	}
+	text := token.String()
+	if p.in.converted && strings.ContainsRune(text, utf8.RuneError) && p.in.hasReplacement(p.decoder.InputOffset()) {
+		return "", fmt.Errorf("line %d: the text is not valid UTF-16; export again, or save the file as UTF-8", p.line())
+	}
+	return text, nil
+}
+
+func (p *parser) expect(kind jsontext.Kind) error {
+	token, err := p.readToken()
+	if err == nil && token.Kind() != kind {
+		return fmt.Errorf("line %d: found %.50q where %v belongs; %s", p.line(), token.String(), kind, knownFormats)
+	}
+	return err
+}
+
+// readToken reads a token that must exist.
+func (p *parser) readToken() (jsontext.Token, error) {
+	token, err := p.decoder.ReadToken()
+	return token, p.explain(err)
+}
+
+// line returns the line of the last token.
+func (p *parser) line() int64 { return p.in.lineAt(p.decoder.InputOffset()) }
+
+// explain adds the line and advice to an error of the decoder.
+func (p *parser) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	syntax, invalid := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case errors.Is(err, errLongObject):
+		return fmt.Errorf("line %d: %w", p.line(), errLongObject)
+	case err == io.EOF:
+		return fmt.Errorf(`line %d: the file is cut off, because {%q:true} does not follow; export or copy it again`, p.line(), endMember)
+	case !invalid:
+		return err
+	}
+	line := p.in.lineAt(syntax.ByteOffset)
+	switch {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return fmt.Errorf("line %d: the file is cut off; export or copy it again", line)
+	case p.in.atConflictMarker():
+		return fmt.Errorf("line %d: this is a conflict marker; finish the merge", line)
+	}
+	return fmt.Errorf("line %d: invalid JSON: %.200v; correct the line, or export again", line, syntax.Err)
+}
