@@ -1,0 +1,222 @@
+package kvcopy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"kahuna/client"
+	"kahuna/internal/app/kvfile"
+	"kahuna/internal/op"
+)
+
+const (
+	// exportConns is the number of connections that read the keys of a page. A node answers one connection's
+	// reads of the past one at a time, and may have to forward each.
+	exportConns = 8
+	// pageKeys is the size of a page with values, which the server also limits in bytes.
+	pageKeys = 1000
+	// blindPageKeys is the size of a page whose values have unknown sizes.
+	blindPageKeys = 64
+)
+
+// ExportOptions select the keys of an export.
+type ExportOptions struct {
+	Server
+	Prefix string
+	At     op.Timestamp
+	// DeletedBy, unless it is 0, selects only the keys that a command has deleted after At and up to this
+	// time. Each is written as it was just before its last such deletion.
+	DeletedBy op.Timestamp
+	// Progress is called after each page.
+	Progress func(written int)
+}
+
+// ExportReport counts the keys of an export.
+type ExportReport struct {
+	Written int
+	// The export leaves out these keys. The history lacks the values of Lost, which were written with NOREV.
+	Leased, Streams, Lost kvfile.Tally
+	// DeletedAgain counts the keys that were deleted more than once up to DeletedBy.
+	DeletedAgain kvfile.Tally
+}
+
+// exporter is one run of Export.
+type exporter struct {
+	ExportOptions
+	conns  []*conn
+	out    *kvfile.Writer
+	report ExportReport
+	// deletions is nil without DeletedBy.
+	deletions map[string]deletion
+}
+
+// deletion is the last deletion of a key.
+type deletion struct {
+	at       op.Timestamp
+	repeated bool
+}
+
+// version is a key that the export has to write, and the reply to its read.
+type version struct {
+	key   string
+	at    op.Timestamp
+	reply client.Reply
+}
+
+// Export writes an export to w. After an error, the output lacks its end mark.
+func Export(ctx context.Context, o ExportOptions, w io.Writer) (ExportReport, error) {
+	var holding sync.WaitGroup
+	defer holding.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	holding.Go(func() { holdHistory(ctx, o.Server, o.At) })
+
+	x := &exporter{ExportOptions: o, out: kvfile.NewWriter(w)}
+	for range exportConns {
+		c := newConn(o.Server)
+		defer c.close()
+		x.conns = append(x.conns, c)
+	}
+	err := x.run(ctx)
+	return x.report, err
+}
+
+func (x *exporter) run(ctx context.Context) error {
+	if x.DeletedBy != 0 {
+		if err := x.loadDeletions(ctx); err != nil {
+			return err
+		}
+	}
+	for after := []string(nil); ; {
+		page, next, err := x.list(ctx, after)
+		if err != nil {
+			return err
+		}
+		if err := x.read(ctx, page); err != nil {
+			return err
+		}
+		for i := range page {
+			if err := x.write(ctx, &page[i]); err != nil {
+				return fmt.Errorf("key %.200q: %w", page[i].key, err)
+			}
+		}
+		if next.Nil() {
+			return x.out.Finish()
+		}
+		after = []string{"AFTER", next.Text}
+		x.Progress(x.report.Written)
+	}
+}
+
+// loadDeletions reads the change feed from At to DeletedBy.
+func (x *exporter) loadDeletions(ctx context.Context) error {
+	x.deletions = map[string]deletion{}
+	for position := x.At; position < x.DeletedBy; {
+		next, changes, err := x.conns[0].page(ctx, "KCHANGES", x.Prefix, "SINCE", decimal(position), "KEYSONLY", "META")
+		if err != nil {
+			return err
+		}
+		for i := range changes {
+			key, timestamp, event := changes[i].Field("key"), changes[i].Field("timestamp"), changes[i].Field("event")
+			if key == nil || timestamp == nil || event == nil {
+				return malformed("KCHANGES")
+			}
+			if at := op.Timestamp(timestamp.Int); event.Text == "delete" && at <= x.DeletedBy {
+				_, repeated := x.deletions[key.Text]
+				x.deletions[key.Text] = deletion{at, repeated}
+			}
+		}
+		position = op.Timestamp(next.Int)
+	}
+	return nil
+}
+
+// list returns the next page of keys. A listing has neither expiry times nor leases, so read fetches each key again. The
+// listing still asks for the values, because the server then ends the page before they get too large for the memory.
+func (x *exporter) list(ctx context.Context, after []string) (page []version, next client.Reply, err error) {
+	call := slices.Concat([]string{"KPREFIX", x.Prefix, "ASOF", decimal(x.At)}, after)
+	next, entries, err := x.conns[0].page(ctx, append(call, "LIMIT", fmt.Sprint(pageKeys))...)
+	if hasPrefix(err, "ERR") { // One lost value fails the whole page.
+		next, entries, err = x.conns[0].page(ctx, append(call, "LIMIT", fmt.Sprint(blindPageKeys), "KEYSONLY")...)
+	}
+	for _, entry := range entries {
+		if len(entry.Parts) > 0 {
+			entry = entry.Parts[0]
+		}
+		d, deleted := x.deletions[entry.Text]
+		switch {
+		case x.deletions == nil:
+			page = append(page, version{key: entry.Text, at: x.At})
+		case deleted:
+			page = append(page, version{key: entry.Text, at: d.at - 1})
+		}
+		if d.repeated {
+			x.report.DeletedAgain.Add(entry.Text)
+		}
+	}
+	return page, next, err
+}
+
+// read sets the replies of a page.
+func (x *exporter) read(ctx context.Context, page []version) error {
+	var reading sync.WaitGroup
+	failures := make([]error, len(x.conns))
+	for i, share := range slices.Collect(slices.Chunk(page, pageKeys/exportConns)) {
+		reading.Go(func() { failures[i] = readVersions(ctx, x.conns[i], share) })
+	}
+	reading.Wait()
+	return cmp.Or(failures...)
+}
+
+// readVersions leaves the error for a collected version in its reply.
+func readVersions(ctx context.Context, c *conn, versions []version) error {
+	commands := make([][]string, len(versions))
+	for i, v := range versions {
+		commands[i] = readAt(v.key, v.at)
+	}
+	return c.try(ctx, func(ctx context.Context) error {
+		replies, err := c.client.Pipeline(ctx, commands...)
+		for i, reply := range replies {
+			if err := reply.Err(); err != nil && !errors.Is(err, client.ErrCollected) {
+				return err
+			}
+			versions[i].reply = reply
+		}
+		return err
+	})
+}
+
+// write writes a key, or counts it as left out.
+func (x *exporter) write(ctx context.Context, v *version) error {
+	c := x.conns[0]
+	if v.reply.Err() != nil {
+		// If the timestamp is still readable, the safe point was not the cause.
+		_, _, err := c.page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
+		x.report.Lost.Add(v.key)
+		return err
+	}
+	s, err := parseStored(v.key, v.at, &v.reply)
+	if s == nil { // With DeletedBy, the key may have expired just before its deletion.
+		return err
+	}
+	if s.leased {
+		x.report.Leased.Add(v.key)
+		return nil
+	}
+	if err := s.loadType(ctx, c); err != nil {
+		return err
+	}
+	if s.kind == typeStream {
+		x.report.Streams.Add(v.key)
+		return nil
+	}
+	x.report.Written++
+	return s.eachElement(ctx, c, func(e kvfile.Element) error {
+		return x.out.Write(kvfile.Record{Key: s.key, Type: s.kind, Element: e, ExpireAt: s.expireAt})
+	})
+}
