@@ -65,7 +65,19 @@ func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return "'" + strings.ReplaceAll(Escape(s), "'", `'\''`) + "'"
+	if Escape(s) == s {
+		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	}
+	// Only dollar-single-quotes have escapes. An octal escape has a fixed length, and does not depend on the locale.
+	word := []byte("$'")
+	for _, b := range []byte(s) {
+		if b < ' ' || b > '~' || strings.IndexByte(`\'!`, b) >= 0 {
+			word = fmt.Appendf(word, `\%03o`, b)
+		} else {
+			word = append(word, b)
+		}
+	}
+	return string(word) + "'"
 }
 
 // Wrap breaks text into lines of at most columns bytes. It does not break a word.
