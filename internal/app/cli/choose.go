@@ -97,6 +97,14 @@ func (c *session) chooseServer() error {
 	return clientFailure(best.refusal)
 }
 
+// chooseServerForMany is chooseServer for a subcommand whose --timeout applies to each of its requests. The choice does
+// not shorten them.
+func (c *session) chooseServerForMany() error {
+	timeout := c.timeout
+	defer func() { c.timeout = timeout }()
+	return c.chooseServer()
+}
+
 // bestCandidate asks the first address, and all others if that is late or cannot serve. A late server stays a
 // candidate, so a distant client loses no time. If no server has admitted the client after half of timeout, it keeps asking
 // all on new connections.

@@ -42,6 +42,8 @@ redis-server --bind 127.0.0.1 --port 6390 --save '' --dir %s --dbfilename %s
 Then run this in another terminal, and stop redis-server with Ctrl-C:
 kahuna import redis://127.0.0.1:6390`
 
+const fileAdvice = "%s is a file, and this command takes the address of a Redis server; to import the file, run: kahuna kv import %s"
+
 func importSourceFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "source-password", Usage: "the source's password, if the URL has none; prefer the environment variable [$KAHUNA_SOURCE_PASSWORD]", DefaultText: "none"},
@@ -95,6 +97,13 @@ func sourceOptions(c *invocation, url string) (o client.Options, named bool, err
 	}
 	var a access
 	o.Addrs, a, err = parseAddresses(url)
+	if info, statErr := os.Stat(url); statErr == nil && !info.IsDir() {
+		advice := fmt.Sprintf(fileAdvice, text.Escape(url), text.ShellWord(url))
+		if err != nil || len(o.Addrs) != 1 {
+			return o, false, errors.New(advice)
+		}
+		c.warn("%s", advice) // A server may have the same name.
+	}
 	if err != nil {
 		return o, false, fmt.Errorf("the source: %w", err)
 	}

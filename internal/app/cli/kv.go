@@ -28,7 +28,8 @@ func kvCommand() *cli.Command {
 	ifHeld := &cli.BoolFlag{Name: "if-held", Usage: "only while all locks of the surrounding kahuna lock commands are held; combines with one other condition"}
 	del := callCommand("del", "KEY", "delete a key, or all keys with a prefix; exits with 1 if a single key does not exist", 1, 1, kvDel,
 		ifRev, ifTS, ifValue, ifHeld,
-		&cli.BoolFlag{Name: "prefix", Usage: "delete all keys that begin with KEY and print their count; not atomic"})
+		&cli.BoolFlag{Name: "prefix", Usage: "delete all keys that begin with KEY and print their count; not atomic"},
+		&cli.BoolFlag{Name: "dry-run", Usage: "with --prefix, print the keys that would be deleted, and change nothing"})
 	del.Description = delPrefixHelp + "\n\n" + del.Description
 	return group("kv", "read and write keys",
 		callCommand("get", "KEY", "print a key's value (one line per element for lists and hashes)", 1, 1, kvGet,
@@ -40,7 +41,7 @@ func kvCommand() *cli.Command {
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		del, kvListCommand(), kvWatchCommand())
+		del, kvListCommand(), kvWatchCommand(), kvExportCommand(), kvImportCommand(ifHeld))
 }
 
 func kvGet(c *session) error {
@@ -187,6 +188,9 @@ func kvDel(c *session) error {
 			return usage(errors.New("--if-rev, --if-ts and --if-value apply to one key; with --prefix, use only --if-held"))
 		}
 		return kvDelPrefix(c, holds)
+	}
+	if c.Bool("dry-run") {
+		return usage(errors.New("--dry-run needs --prefix; to see a single key, use kahuna kv get"))
 	}
 	deleted, err := c.writeFenced(holds, append([]string{"KDEL", c.args[0]}, more...))
 	if err != nil {

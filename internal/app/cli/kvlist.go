@@ -21,7 +21,7 @@ func kvListCommand() *cli.Command {
 }
 
 func kvList(c *session) error {
-	at, err := listTime(c)
+	at, err := fixedTime(c, "as-of")
 	if err != nil {
 		return err
 	}
@@ -29,10 +29,15 @@ func kvList(c *session) error {
 	call = c.appendOption(call, "KEYSONLY", "keys-only")
 	out, escape := bufio.NewWriter(c.out), escaperFor(c.out)
 	c.out = out
+	return printPages(c, out, call, func(entry *client.Reply) error { return printEntry(c, escape, entry) })
+}
+
+// printPages prints the entries of all pages of a KPREFIX call, and flushes out after each page.
+func printPages(c *session, out *bufio.Writer, call []string, printOne func(entry *client.Reply) error) error {
 	for after := []string(nil); ; {
 		next, entries, err := c.page(slices.Concat(call, after)...)
 		for i := 0; err == nil && i < len(entries); i++ {
-			err = printEntry(c, escape, &entries[i])
+			err = printOne(&entries[i])
 		}
 		if err == nil {
 			err = out.Flush()
@@ -44,10 +49,10 @@ func kvList(c *session) error {
 	}
 }
 
-// listTime returns the time of --as-of, or the current one, in a form that does not move between
+// fixedTime returns the time of a flag, or the current one, in a form that does not move between
 // pages.
-func listTime(c *session) (string, error) {
-	at, err := c.timeFlag("as-of")
+func fixedTime(c *session, flag string) (string, error) {
+	at, err := c.timeFlag(flag)
 	if err != nil || at != "" && !strings.HasPrefix(at, "-") {
 		return at, err
 	}
@@ -72,6 +77,13 @@ func listTime(c *session) (string, error) {
 		return "", err
 	}
 	return strconv.FormatUint(uint64(now.Add(offsetMilli)), 10), nil
+}
+
+// timestampOf returns the timestamp that the server reads for a result of fixedTime, if it accepts that.
+func timestampOf(at string) op.Timestamp {
+	n, _ := strconv.ParseInt(at, 10, 64)
+	ts, _ := op.AbsoluteTime(n)
+	return max(ts, 1) // The time 0 is the beginning of history.
 }
 
 // timestamp returns the current time of the cluster.

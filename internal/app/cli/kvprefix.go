@@ -1,21 +1,24 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"os"
 	"slices"
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
 	"kahuna/internal/base/text"
+	"kahuna/internal/op"
 )
 
 const delPrefixHelp = `With --prefix, KEY is a literal prefix. The command lists its keys, deletes them in batches and prints the count,
 which may be 0. That is not atomic: other clients see the keys disappear gradually, and keys that they add
-can remain. After an error or an interruption, repeat the command. --timeout applies to each request.`
+can remain. After an error or an interruption, repeat the command. --timeout applies to each request.
+Standard error shows the command that restores the deleted keys from the history.`
 
 // A batch is one transaction, for which the other writes of its partitions wait.
 const (
@@ -33,65 +36,108 @@ type prefixDeletion struct {
 	prefix string
 	holds  []lockrun.Hold
 	// pool runs the batches if there are holds.
-	pool *client.Pool
-	// progress is a terminal or io.Discard.
-	progress io.Writer
-	// deleted is the sum of the counts that the server has confirmed.
-	deleted int64
+	pool     *client.Pool
+	progress progressLine
+	// stop receives a signal that ends the run after the current batch.
+	stop <-chan os.Signal
+	// listedAt is the snapshot of the listing, or 0 if it had none.
+	listedAt op.Timestamp
+	// deleted is the sum of the counts that the server has confirmed, and missed counts the other keys of those batches.
+	deleted, missed int64
+	// inDoubt is set if a batch has an unknown outcome.
+	inDoubt bool
 }
+
+// interruptedError ends a deletion after a signal.
+type interruptedError struct{ signal os.Signal }
+
+func (e interruptedError) Error() string { return "interrupted by a signal: " + e.signal.String() }
 
 func kvDelPrefix(c *session, holds []lockrun.Hold) error {
-	d := &prefixDeletion{session: c, prefix: c.args[0], holds: holds, progress: io.Discard}
+	d := &prefixDeletion{session: c, prefix: c.args[0], holds: holds, progress: newProgressLine(c.log)}
 	if d.prefix == "" {
 		return usage(errors.New("the prefix is empty; to delete all keys of a database, run kahuna cli FLUSHDB"))
-	}
-	if text.IsTerminal(c.log) {
-		d.progress = c.log
-	}
-	if err := d.run(); err != nil {
-		return err
-	}
-	return c.print(d.deleted, map[string]any{"prefix": d.prefix, "deleted": d.deleted})
-}
-
-func (d *prefixDeletion) run() error {
-	defer d.showProgress("")
-	timeout := d.timeout
-	if err := d.chooseServer(); err != nil {
-		return err
-	}
-	d.timeout = timeout // The choice must not shorten every request.
-	if len(d.holds) > 0 {
-		d.pool = client.NewPool(d.options)
-		defer d.pool.Close()
 	}
 	keys, err := d.list()
 	if err != nil {
 		return err
 	}
+	if c.Bool("dry-run") {
+		return d.printKeys(keys)
+	}
+	stop, release := deferSignal()
+	d.stop = stop
+	err = d.deleteAll(keys)
+	late := release()
+	if err == nil {
+		err = c.print(d.deleted, map[string]any{"prefix": d.prefix, "deleted": d.deleted})
+	}
+	if d.deleted > 0 || d.inDoubt {
+		d.logUndo()
+	}
+	if interrupted, ok := errors.AsType[interruptedError](err); ok {
+		printError(c.log, err)
+		return raise(interrupted.signal)
+	}
+	if late != nil {
+		return raise(late)
+	}
+	return err
+}
+
+// printKeys ends a dry run.
+func (d *prefixDeletion) printKeys(keys []string) error {
+	out, escape := bufio.NewWriter(d.out), escaperFor(d.out)
+	d.out = out
+	for _, key := range keys {
+		if err := d.print(escape.key(key), map[string]any{"key": key}); err != nil {
+			return err
+		}
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.log, "dry run: %s to delete\n", text.Count(len(keys), "key"))
+	return nil
+}
+
+func (d *prefixDeletion) deleteAll(keys []string) error {
+	defer d.progress.clear()
+	if len(d.holds) > 0 {
+		d.pool = client.NewPool(d.options)
+		defer d.pool.Close()
+	}
 	for rest := keys; len(rest) > 0; {
+		select {
+		case signal := <-d.stop:
+			return fmt.Errorf("stopped after deleting %s: %w", text.Count(int(d.deleted), "key"), interruptedError{signal})
+		default:
+		}
 		batch := firstBatch(rest)
 		count, err := d.deleteBatch(batch)
 		if err != nil {
+			d.inDoubt = exit.Code(err) == exit.Uncertain
 			return d.explain(err, len(batch))
 		}
 		d.deleted += count
+		d.missed += int64(len(batch)) - count
 		rest = rest[len(batch):]
-		d.showProgress(fmt.Sprintf("deleted %d of %d keys", d.deleted, len(keys)))
+		d.progress.show("deleted %d of %d keys", d.deleted, len(keys))
 	}
 	return nil
 }
 
-// showProgress replaces the terminal's current line.
-func (d *prefixDeletion) showProgress(line string) { fmt.Fprint(d.progress, "\r\x1b[K", line) }
-
 // list returns the keys with the prefix from one snapshot. If the user lacks TIMESTAMP or the snapshot is collected, it
 // reads the remaining pages at the present.
 func (d *prefixDeletion) list() (keys []string, err error) {
+	defer d.progress.clear()
+	if err := d.chooseServerForMany(); err != nil {
+		return nil, err
+	}
 	var asOf, after []string
-	now, err := d.timestamp()
+	d.listedAt, err = d.timestamp()
 	if err == nil {
-		asOf = []string{"ASOF", fmt.Sprint(uint64(now))}
+		asOf = []string{"ASOF", fmt.Sprint(uint64(d.listedAt))}
 	} else if replyPrefix(err) != "NOPERM" {
 		return nil, err
 	}
@@ -99,7 +145,7 @@ func (d *prefixDeletion) list() (keys []string, err error) {
 	for {
 		next, entries, err := d.page(slices.Concat(call, asOf, after)...)
 		if asOf != nil && exit.Code(err) == exit.Refused {
-			asOf = nil
+			asOf, d.listedAt = nil, 0
 			continue
 		}
 		if err != nil {
@@ -112,7 +158,7 @@ func (d *prefixDeletion) list() (keys []string, err error) {
 			return keys, nil
 		}
 		after = []string{"AFTER", next.Text}
-		d.showProgress(fmt.Sprintf("listed %d keys", len(keys)))
+		d.progress.show("listed %d keys", len(keys))
 	}
 }
 

@@ -111,11 +111,14 @@ func TestPrefixDeletion(t *testing.T) {
 			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: callTimeoutDefault}
 			defer c.close()
 			var progress strings.Builder
-			d := &prefixDeletion{session: c, prefix: "p", progress: &progress}
+			d := &prefixDeletion{session: c, prefix: "p", progress: progressLine{&progress}}
 			if slices.Contains(x.steps, begin) {
 				d.holds = []lockrun.Hold{{Name: "l", Token: 5}}
 			}
-			err := d.run()
+			keys, err := d.list()
+			if err == nil {
+				err = d.deleteAll(keys)
+			}
 			if exit.Code(err) != x.code || !strings.Contains(fmt.Sprint(err), x.says) {
 				t.Errorf("exit %d: %v; want %d, %q", exit.Code(err), err, x.code, x.says)
 			}
@@ -167,6 +170,9 @@ func TestPrefixCommands(t *testing.T) {
 		{"seq next p*", 0, "2\n"},
 	} {
 		code, out, log := command(env, strings.Split(x.line, " ")...)
+		if code == 0 && out != "0\n" && strings.HasPrefix(x.line, "kv del") {
+			_, log, _ = strings.Cut(log, "do not come back\n") // TestUndo checks this part.
+		}
 		if code != x.code || out != x.out || code == 0 && log != "" {
 			t.Errorf("%q: exit %d, printed %q, logged %q; want %d, %q", x.line, code, out, log, x.code, x.out)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -21,7 +22,8 @@ const watchBlock = 30 * time.Second
 func kvWatchCommand() *cli.Command {
 	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, kvWatch,
 		&cli.StringFlag{Name: "since", Usage: "start after this time: " + config.TimeForms, DefaultText: "now"},
-		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes", DefaultText: "unlimited"},
+		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes and the rest of the last one's transaction", DefaultText: "unlimited"},
+		&cli.BoolFlag{Name: "initial", Usage: "first print the keys that exist at the start; --count does not include them"},
 		&cli.BoolFlag{Name: "exact", Usage: "watch only the key named PREFIX"},
 		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values"},
 		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"})
@@ -35,29 +37,83 @@ func kvWatch(c *session) error {
 	if err != nil {
 		return err
 	}
+	if err := c.chooseServerForMany(); err != nil {
+		return err
+	}
+	escape, printed, count := escaperFor(c.out), uint64(0), c.Uint64("count")
+	if c.Bool("initial") {
+		if at, err = fixedTime(c, "since"); err != nil {
+			return err
+		}
+		if err := printInitial(c, escape, at); err != nil {
+			return err
+		}
+	}
 	if at != "" {
 		options = []string{"SINCE", at}
 	}
-	if err := c.chooseServer(); err != nil {
-		return err
-	}
-	escape, printed := escaperFor(c.out), uint64(0)
 	for {
 		position, changes, err := readChanges(c, options)
 		if err != nil {
 			return err
 		}
-		for _, change := range changes {
-			if err := printChange(c, escape, &change); err != nil {
+		// --since resumes after a whole transaction, so the output must not end inside one. No page does.
+		reached := func() bool { return count > 0 && printed >= count }
+		var last int64
+		for i := range changes {
+			e, ok := parseChangeEntry(&changes[i], c.Bool("meta"))
+			if !ok {
+				return errors.New("malformed reply to KCHANGES")
+			}
+			if reached() && e.timestamp.Int != last {
+				break
+			}
+			if err := printChange(c, escape, e); err != nil {
 				return err
 			}
 			printed++
-			if printed == c.Uint64("count") {
-				return nil
-			}
+			last = e.timestamp.Int
+		}
+		if reached() {
+			return nil
 		}
 		options = []string{"SINCE", strconv.FormatInt(position, 10), "BLOCK", strconv.FormatInt(watchBlock.Milliseconds(), 10)}
 	}
+}
+
+// printInitial prints the keys that exist at a time, as changes with the timestamp of that time.
+func printInitial(c *session, escape escaper, at string) error {
+	direct, out := c.out, bufio.NewWriter(c.out)
+	c.out = out
+	defer func() { c.out = direct }()
+	printKey := func(key, value, revision *client.Reply) error {
+		e := changeEntry{timestamp: &client.Reply{Int: int64(timestampOf(at))}, key: key, revision: revision, initial: true}
+		if !value.Nil() && !c.Bool("keys-only") { // A collection of more than 4 MiB has no value.
+			e.value = value
+		}
+		if c.Bool("meta") {
+			e.event = &client.Reply{Kind: '$', Text: "initial"}
+		}
+		return printChange(c, escape, e)
+	}
+	if !c.Bool("exact") {
+		// KEYSONLY would omit the revisions.
+		return printPages(c, out, []string{"KPREFIX", c.args[0], "ASOF", at, "LIMIT", "1000"}, func(entry *client.Reply) error {
+			if len(entry.Parts) < 3 {
+				return errors.New("malformed reply to KPREFIX")
+			}
+			return printKey(&entry.Parts[0], &entry.Parts[1], &entry.Parts[2])
+		})
+	}
+	replies, err := c.read([]string{"KGET", c.args[0], "ASOF", at, "META"})
+	if err != nil || replies[0].Nil() {
+		return err
+	}
+	value, revision := replies[0].Field("value"), replies[0].Field("revision")
+	if value == nil || revision == nil {
+		return errors.New("malformed reply to KGET")
+	}
+	return cmp.Or(printKey(&client.Reply{Text: c.args[0]}, value, revision), out.Flush())
 }
 
 // readChanges returns one page of changes, and the timestamp up to which it is complete.
@@ -88,13 +144,16 @@ func readChanges(c *session, options []string) (position int64, changes []client
 // changeEntry is an entry of a page. A field is nil if the entry lacks it.
 type changeEntry struct {
 	timestamp, key, revision, value, previous, event *client.Reply
+	// initial is set for a key that existed at the start.
+	initial bool
 }
 
 // parseChangeEntry decodes an entry, which is a map if meta is set. ok is false if it is malformed.
 func parseChangeEntry(r *client.Reply, meta bool) (e changeEntry, ok bool) {
 	switch {
 	case meta:
-		e = changeEntry{r.Field("timestamp"), r.Field("key"), r.Field("revision"), r.Field("value"), r.Field("previous"), r.Field("event")}
+		e = changeEntry{timestamp: r.Field("timestamp"), key: r.Field("key"), revision: r.Field("revision"),
+			value: r.Field("value"), previous: r.Field("previous"), event: r.Field("event")}
 	case len(r.Parts) >= 3:
 		e = changeEntry{timestamp: &r.Parts[0], key: &r.Parts[1], revision: &r.Parts[2]}
 		if len(r.Parts) > 3 {
@@ -105,11 +164,7 @@ func parseChangeEntry(r *client.Reply, meta bool) (e changeEntry, ok bool) {
 }
 
 // printChange prints one change.
-func printChange(c *session, escape escaper, r *client.Reply) error {
-	e, ok := parseChangeEntry(r, c.Bool("meta"))
-	if !ok {
-		return errors.New("malformed reply to KCHANGES")
-	}
+func printChange(c *session, escape escaper, e changeEntry) error {
 	key := e.key.Text
 	line := fmt.Sprintf("%d\t%d\t%s", e.timestamp.Int, e.revision.Int, escape.key(key))
 	if e.event != nil {
@@ -129,6 +184,9 @@ func printChange(c *session, escape escaper, r *client.Reply) error {
 	object["timestamp"], object["revision"] = e.timestamp.Int, e.revision.Int
 	if e.event != nil {
 		object["event"] = plain(e.event)
+	}
+	if e.initial {
+		object["initial"] = true
 	}
 	addPrevious(object, e.previous)
 	return c.print(line, object)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/async/taskgroup"
 )
 
@@ -95,4 +97,40 @@ func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (re
 		close(hangups)
 		running.Cancel()
 	}
+}
+
+// deferSignal makes the first SIGINT, SIGTERM or SIGHUP arrive on a channel instead of ending the process. A second one
+// ends it, and a signal that the process ignores stays ignored. release restores the usual handling, and returns the
+// signal if the caller has not received it.
+func deferSignal() (first <-chan os.Signal, release func() os.Signal) {
+	caught, passed := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+		if !signal.Ignored(s) {
+			signal.Notify(caught, s)
+		}
+	}
+	var passing sync.WaitGroup
+	passing.Go(func() {
+		defer close(passed)
+		s, ok := <-caught
+		if ok {
+			passed <- s
+			signal.Stop(caught)
+		}
+	})
+	return passed, func() os.Signal {
+		signal.Stop(caught)
+		close(caught)
+		passing.Wait()
+		return <-passed
+	}
+}
+
+// raise ends the process by a signal that it has deferred, so that a calling shell sees the same status as without
+// the deferral. It returns only if the signal has no effect, as in process 1 of a container.
+func raise(s os.Signal) error {
+	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(s) == nil {
+		time.Sleep(time.Second) // Another thread may get the signal.
+	}
+	return exit.With(128+int(s.(syscall.Signal)), nil)
 }

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"kahuna/client"
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/kvcopy"
+	"kahuna/internal/app/kvfile"
+	"kahuna/internal/base/text"
+	"kahuna/internal/op"
+)
+
+const kvExportHelp = `Writes strings, hashes, lists, sets and sorted sets with their expiry times, as sorted lines of JSON that
+kahuna kv import reads. Streams and keys on a lease are left out, and counted on standard error. The exit code is 1
+if the history lacks the value of a key, or if the output cannot be written. --timeout applies to each request.`
+
+func kvExportCommand() *cli.Command {
+	command := callCommand("export", "[PREFIX]", "write the keys with a prefix to standard output, from one snapshot", 0, 1, kvExport,
+		&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"},
+		&cli.StringFlag{Name: "deleted-by", Usage: "write only the keys that were deleted between --as-of and this time, each with its last value", DefaultText: "all keys"})
+	command.Description = kvExportHelp + "\n\n" + command.Description
+	return command
+}
+
+func kvExport(c *session) error {
+	if c.IsSet("deleted-by") && !c.IsSet("as-of") {
+		return usage(errors.New("--deleted-by needs --as-of, with a time before the deletion"))
+	}
+	err := c.chooseServerForMany()
+	if err != nil {
+		return err
+	}
+	o := kvcopy.ExportOptions{Server: kvcopy.Server{Options: c.options, Timeout: c.timeout}, Prefix: strings.Join(c.args, "")}
+	if o.At, err = exportTime(c, "as-of", o.Prefix); err != nil {
+		return err
+	}
+	if c.IsSet("deleted-by") {
+		if o.DeletedBy, err = exportTime(c, "deleted-by", o.Prefix); err != nil {
+			return err
+		}
+		if o.DeletedBy < o.At {
+			return usage(fmt.Errorf("--deleted-by %s is before --as-of %s; swap them", c.String("deleted-by"), c.String("as-of")))
+		}
+	}
+	progress := newProgressLine(c.log)
+	if text.IsTerminal(c.out) {
+		progress = progressLine{} // It would overwrite the output.
+	}
+	o.Progress = func(written int) { progress.show("exported %d keys", written) }
+	report, err := kvcopy.Export(c.ctx, o, c.out)
+	progress.clear()
+	if err != nil {
+		return explainExport(err)
+	}
+	fmt.Fprintf(c.log, "exported %s as of timestamp %d\n", text.Count(report.Written, "key"), o.At)
+	c.logTally("left out %s on a lease", "key", report.Leased)
+	c.logTally("left out %s", "stream", report.Streams)
+	c.logTally("wrote the last value of %s that had several deletions", "key", report.DeletedAgain)
+	if report.Lost.Count > 0 {
+		return exit.With(exit.No, errors.New(describeTally("left out %s with NOREV, whose old value the history does not keep", "key", report.Lost)))
+	}
+	return nil
+}
+
+// exportTime returns the timestamp of a flag, once the server has accepted the time as it was typed.
+func exportTime(c *session, flag, prefix string) (op.Timestamp, error) {
+	at, err := fixedTime(c, flag)
+	if err == nil {
+		_, _, err = c.page("KPREFIX", prefix, "ASOF", at, "LIMIT", "1", "KEYSONLY")
+	}
+	return timestampOf(at), err
+}
+
+func explainExport(err error) error {
+	code := exit.Code(clientFailure(err))
+	if code == exit.Uncertain {
+		code = exit.Unavailable // An export changes nothing.
+	}
+	advice := ""
+	if errors.Is(err, client.ErrCollected) {
+		advice = "\nchoose a later time; a user who may run SNAPSHOT keeps the history during the export"
+	}
+	return exit.With(code, fmt.Errorf("the export is incomplete: %w%s", err, advice))
+}
+
+// describeTally puts a count of nouns into format, and adds the first key.
+func describeTally(format, noun string, t kvfile.Tally) string {
+	return fmt.Sprintf(format+" (first: %.200q)", text.Count(t.Count, noun), t.First)
+}
+
+// logTally prints describeTally on standard error, unless the count is 0.
+func (c *invocation) logTally(format, noun string, t kvfile.Tally) {
+	if t.Count > 0 {
+		fmt.Fprintln(c.log, describeTally(format, noun, t))
+	}
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"kahuna/client"
+	"kahuna/internal/base/text"
+)
+
+// openEnd is the time at which a printed command is run.
+const openEnd = "-1ms"
+
+// logUndo prints the command that restores what d has deleted.
+//
+// The snapshot of the listing alone would not do. Another client may write a key between the listing and its deletion, and a
+// deletion that stops early leaves keys that must not be set back. So the export takes the deletions between two
+// timestamps, and the import leaves alone the keys that exist again.
+func (d *prefixDeletion) logUndo() {
+	signal.Ignore(syscall.SIGPIPE) // A reader of standard error that has exited must not change the exit code.
+	if d.listedAt == 0 {
+		fmt.Fprintln(d.log, "the keys were not listed from one snapshot, so no exact undo is known; see kahuna kv export --help for --as-of")
+		return
+	}
+	// A batch with an unknown outcome may still commit, so the period then ends when the user runs the command.
+	end, retention := openEnd, "history-retention-ms, one day by default"
+	if !d.inDoubt {
+		d.timeout = min(d.timeout, unreachableTimeout)
+		if now, err := d.timestamp(); err == nil {
+			end = fmt.Sprint(uint64(now))
+			retention = cmp.Or(d.retention(), retention)
+		}
+	}
+	kahuna, flags := d.repeatConnection()
+	prefix := text.ShellWord(d.prefix)
+	if strings.HasPrefix(d.prefix, "-") {
+		prefix = "-- " + prefix
+	}
+	fmt.Fprintf(d.log, "to undo the deletion, run:\n  %s kv export%s --as-of %d --deleted-by %s %s | %s kv import%s --if-missing -\n",
+		kahuna, flags, d.listedAt, end, prefix, kahuna, flags)
+	if d.passwordIsLost() {
+		fmt.Fprintln(d.log, "the command lacks the password; export it as KAHUNA_PASSWORD first")
+	}
+	fmt.Fprintf(d.log, "the history keeps the keys for %s, unless it outgrows its share of the disk\n", retention)
+	fmt.Fprintln(d.log, "streams, keys on a lease and values written with NOREV do not come back")
+	if end == openEnd {
+		fmt.Fprintln(d.log, "the end of this deletion is unknown, so the command also restores the listed keys that other clients delete until you run it")
+	} else if d.missed > 0 {
+		fmt.Fprintf(d.log, "%s of the listing had already gone; the command also restores those that another client has deleted\n", text.Count(int(d.missed), "key"))
+	}
+}
+
+// retention returns how long the history is kept, or "" if the user may not read the setting.
+func (c *session) retention() string {
+	const setting = "history-retention-ms"
+	replies, err := c.read([]string{"CONFIG", "GET", setting})
+	if err != nil {
+		return ""
+	}
+	ms, err := strconv.ParseInt(cmp.Or(replies[0].Field(setting), &client.Reply{}).Text, 10, 64)
+	if err != nil {
+		return ""
+	}
+	return text.Millis(ms)
+}
+
+// repeatConnection returns the start of a command line and the flags that reach the same database as the same user. It
+// also repeats the variables, which may have been set for this command only. It never includes a password.
+func (c *session) repeatConnection() (program, flags string) {
+	for _, name := range []string{"KAHUNA_CONFIG", "KAHUNA_LISTEN"} { // No flag has the same effect.
+		if value := c.getenv(name); value != "" {
+			program += name + "=" + text.ShellWord(value) + " "
+		}
+	}
+	add := func(flag, value string) {
+		if value != "" {
+			flags += " --" + flag + " " + text.ShellWord(value)
+		}
+	}
+	addrs, url, _ := parseAddresses(c.option("addr")) // clientOptions has reported any error
+	if !c.inheritsOwnAddress(addrs) {
+		add("addr", strings.Join(addrs, ","))
+	}
+	add("config", c.String("config"))
+	if c.options.DB != 0 || c.variable("db") != "" {
+		add("db", strconv.Itoa(c.options.DB))
+	}
+	add("user", c.options.User)
+	if !c.passwordIsLost() {
+		add("password-file", c.option("password-file"))
+	}
+	if on, _ := c.boolOption("tls"); on || url.tls {
+		flags += " --tls"
+	} else if c.IsSet("tls") {
+		flags += " --tls=false"
+	}
+	for _, flag := range []string{"tls-ca", "tls-cert", "tls-key"} {
+		add(flag, c.option(flag))
+	}
+	if c.IsSet("timeout") {
+		add("timeout", c.Duration("timeout").String())
+	}
+	return program + "kahuna", flags
+}
+
+// passwordIsLost reports whether the password has a source that repeatConnection cannot name.
+func (c *session) passwordIsLost() bool {
+	_, url, _ := parseAddresses(c.option("addr"))
+	file := c.option("password-file")
+	switch {
+	case c.IsSet("password"):
+		return true
+	case file == "":
+		return cmp.Or(url.password, url.user, c.variable("password")) != ""
+	case url.password != "" && !c.IsSet("password-file"):
+		return true
+	}
+	info, err := os.Stat(file)
+	return err != nil || !info.Mode().IsRegular() // A pipe can be read only once.
+}
