@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -24,7 +25,18 @@ func kvExportCommand() *cli.Command {
 	command := callCommand("export", "[PREFIX]", "write the keys with a prefix to standard output, from one snapshot", 0, 1, kvExport,
 		&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"},
 		&cli.StringFlag{Name: "deleted-by", Usage: "write only the keys that were deleted between --as-of and this time, each with its last value", DefaultText: "all keys"})
-	command.Description = kvExportHelp + "\n\n" + command.Description
+	return bulkCommand(command, kvExportHelp)
+}
+
+// bulkCommand adds help to a callCommand, and gives it a longer default timeout. One page can step over many deleted
+// names, and one batch can rename a large collection.
+func bulkCommand(command *cli.Command, help string) *cli.Command {
+	command.Description = help + "\n\n" + command.Description
+	for _, f := range command.Flags {
+		if timeout, ok := f.(*cli.DurationFlag); ok && timeout.Name == "timeout" {
+			timeout.Value = time.Minute
+		}
+	}
 	return command
 }
 
@@ -72,7 +84,7 @@ func kvExport(c *session) error {
 func exportTime(c *session, flag, prefix string) (op.Timestamp, error) {
 	at, err := fixedTime(c, flag)
 	if err == nil {
-		_, _, err = c.page("KPREFIX", prefix, "ASOF", at, "LIMIT", "1", "KEYSONLY")
+		_, err = c.read([]string{"KEXISTS", prefix, "ASOF", at}) // A listing would step over all deleted names.
 	}
 	return timestampOf(at), err
 }

@@ -32,8 +32,7 @@ func kvImportCommand(ifHeld cli.Flag) *cli.Command {
 	command := callCommand("import", "FILE", "write the keys of an export from Kahuna, Consul or etcd", 1, 1, kvImport,
 		&cli.BoolFlag{Name: "dry-run", Usage: "print the keys that would be created or changed, and change nothing"},
 		&cli.BoolFlag{Name: "if-missing", Usage: "write only the keys that do not exist"}, ifHeld)
-	command.Description = kvImportHelp + "\n\n" + command.Description
-	return command
+	return bulkCommand(command, kvImportHelp)
 }
 
 func kvImport(c *session) error {
