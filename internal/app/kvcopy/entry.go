@@ -49,7 +49,7 @@ type entry struct {
 	elements []kvfile.Element
 	// outcome is the result of the last comparison.
 	outcome Outcome
-	// inDoubt is the outcome for which a commit with an unknown result has written the key, if there was one.
+	// inDoubt is the outcome of the last attempt whose commit had an unknown result, or else Unchanged.
 	inDoubt Outcome
 }
 

@@ -134,6 +134,9 @@ func (im *importer) run(ctx context.Context) error {
 			return err
 		}
 		for _, e := range pending[:n] {
+			if e.outcome == Unchanged { // An earlier attempt may be the reason.
+				e.outcome = e.inDoubt
+			}
 			im.report.Keys[e.outcome].Add(e.Key)
 			if err := im.Done(e.Key, e.outcome); err != nil {
 				return err
@@ -204,7 +207,7 @@ func (im *importer) decide(e *entry, now int64, existing *stored, equal bool) {
 	case existing == nil:
 		e.outcome = Created
 	case equal && !existing.leased:
-		e.outcome = e.inDoubt // That is Unchanged, unless an earlier attempt has written the key.
+		e.outcome = Unchanged
 	case im.IfMissing:
 		e.outcome = Kept
 	case existing.leased: // A write would detach the key, which would then outlive its holder.

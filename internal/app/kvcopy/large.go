@@ -128,7 +128,7 @@ func (s *staging) rename(ctx context.Context) error {
 		case err != nil:
 			return nil, err
 		case length == 0 && e.inDoubt.writes():
-			e.outcome = e.inDoubt
+			e.outcome = Unchanged
 			return nil, nil
 		case length != s.length:
 			return nil, errStagingChanged

@@ -1,0 +1,204 @@
+package kvcopy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"kahuna/client"
+	"kahuna/internal/app/kvfile"
+	"kahuna/internal/op"
+	"kahuna/tests/framework"
+)
+
+const root = "../../.."
+
+// program is the server's binary.
+var program string
+
+func TestMain(m *testing.M) { os.Exit(framework.Main(m, root, &program)) }
+
+// fixture is a server with several partitions, whose connections a test can disturb.
+type fixture struct {
+	t *testing.T
+	// server has the disturbed connections, and other is another client.
+	server Server
+	other  *conn
+
+	mu sync.Mutex
+	// before is called with each request of the code under test. If it returns true, the reply is lost.
+	before func(request string) (loseReply bool)
+}
+
+func start(t *testing.T, args ...string) *fixture {
+	t.Parallel()
+	if err := framework.NoteSources(root); err != nil {
+		t.Fatal(err)
+	}
+	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: t.TempDir(), Args: append(args, "--partitions", "3")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.Kill)
+	f := &fixture{t: t, server: Server{Options: client.Options{Addrs: []string{s.Listen}}, Timeout: 2 * time.Minute}}
+	f.other = newConn(f.server)
+	t.Cleanup(f.other.close)
+	f.server.Options.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return &disturbedConn{Conn: c, f: f}, err
+	}
+	return f
+}
+
+type disturbedConn struct {
+	net.Conn
+	f         *fixture
+	loseReply bool
+}
+
+func (c *disturbedConn) Write(b []byte) (int, error) {
+	c.f.mu.Lock()
+	c.loseReply = c.f.before != nil && c.f.before(string(b))
+	c.f.mu.Unlock()
+	return c.Conn.Write(b)
+}
+
+func (c *disturbedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.loseReply {
+		c.Close()
+		return 0, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+// once calls action before the first request that has a word.
+func (f *fixture) once(word string, action func()) {
+	called := false
+	f.before = func(request string) bool {
+		if !called && strings.Contains(request, "\n"+word+"\r") {
+			called = true
+			action()
+		}
+		return false
+	}
+	f.t.Cleanup(func() {
+		if !called {
+			f.t.Errorf("no request had %s", word)
+		}
+	})
+}
+
+// do sends a command of the other client, and returns the text or number of the reply.
+func (f *fixture) do(format string, args ...any) string {
+	f.t.Helper()
+	r, err := f.other.do(f.t.Context(), strings.Fields(fmt.Sprintf(format, args...))...)
+	if err != nil {
+		f.t.Errorf("%.100s: %v", format, err)
+	}
+	if r.Kind == ':' {
+		return fmt.Sprint(r.Int)
+	}
+	return r.Text
+}
+
+func (f *fixture) now() op.Timestamp {
+	r, err := f.other.do(f.t.Context(), "TIMESTAMP")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return op.Timestamp(r.Int)
+}
+
+// export runs an export, by default of the present.
+func (f *fixture) export(o ExportOptions) (string, ExportReport) {
+	f.t.Helper()
+	o.Server, o.Progress = f.server, func(int) {}
+	if o.At == 0 {
+		o.At = f.now()
+	}
+	var out strings.Builder
+	report, err := Export(f.t.Context(), o, &out)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return out.String(), report
+}
+
+// has checks the export of a prefix.
+func (f *fixture) has(prefix, want string) {
+	f.t.Helper()
+	if got, _ := f.export(ExportOptions{Prefix: prefix}); got != want {
+		f.t.Errorf("the server has %d bytes:\n%.600s\nwant %d:\n%.600s", len(got), got, len(want), want)
+	}
+}
+
+func (f *fixture) tryImport(o ImportOptions, content string) (ImportReport, error) {
+	f.t.Helper()
+	file, err := kvfile.Load(strings.NewReader(content))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer file.Close()
+	o.Server, o.Done = f.server, func(string, Outcome) error { return nil }
+	return Import(f.t.Context(), o, file)
+}
+
+type counts map[Outcome]int
+
+// imports runs an import that must succeed with certain counts.
+func (f *fixture) imports(o ImportOptions, content string, want counts) {
+	f.t.Helper()
+	report, err := f.tryImport(o, content)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	for outcome, got := range report.Keys {
+		if got.Count != want[Outcome(outcome)] {
+			f.t.Errorf("got %v, want %v", report.Keys, want)
+			return
+		}
+	}
+}
+
+// staysUnchanged checks that action makes no new version.
+func (f *fixture) staysUnchanged(action func()) {
+	f.t.Helper()
+	since := f.now()
+	action()
+	for end := f.now(); since < end; {
+		next, changes, err := f.other.page(f.t.Context(), "KCHANGES", "", "SINCE", decimal(since), "KEYSONLY")
+		if err != nil || len(changes) > 0 {
+			f.t.Fatalf("got %d changes, and the error %v", len(changes), err)
+		}
+		since = op.Timestamp(next.Int)
+	}
+}
+
+func file(lines ...string) string {
+	var b strings.Builder
+	for _, line := range lines {
+		b.WriteString(line + "\n")
+	}
+	return "{\"kahuna-export\":1}\n" + b.String() + "{\"kahuna-export-end\":true}\n"
+}
+
+func str(key, value string) string { return fmt.Sprintf(`{"key":%q,"value":%q}`, key, value) }
+
+// collection returns the lines of a collection whose key is the name of its type.
+func collection(kind kvfile.Type, elements, bytes int) (lines []string) {
+	format := map[kvfile.Type]string{
+		kvfile.Hash: `"field":"%05[1]d","value":"%[2]s"`, kvfile.List: `"value":"%05d%s"`,
+		kvfile.Set: `"member":"%05d%s"`, kvfile.SortedSet: `"member":"%[2]s%[1]d","score":"%[1]d"`,
+	}[kind]
+	for i := range elements {
+		lines = append(lines, fmt.Sprintf(`{"key":"%s","type":"%[1]s",%s}`, kind, fmt.Sprintf(format, i, strings.Repeat("v", bytes))))
+	}
+	return lines
+}
