@@ -6,7 +6,22 @@ import (
 	"testing"
 
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/testutil/nettest"
 )
+
+func TestImportPointsAFileToKVImport(t *testing.T) {
+	t.Chdir(t.TempDir())
+	// The second file is also an address, so the command still tries it.
+	for name, wantCode := range map[string]int{"./keys.json": exit.Usage, nettest.RefusingAddr(t): exit.Unavailable} {
+		if err := os.WriteFile(name, []byte("[]"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		code, _, log := command(nil, "import", name, "--addr", nettest.RefusingAddr(t), "--timeout", "50ms")
+		if code != wantCode || !strings.Contains(log, "run: kahuna kv import "+name) {
+			t.Errorf("%s: exit %d, logged %q", name, code, log)
+		}
+	}
+}
 
 func TestImportExplainsAnRDBFile(t *testing.T) {
 	dir := t.TempDir()

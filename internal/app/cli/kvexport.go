@@ -83,8 +83,12 @@ func kvExport(c *session) error {
 // exportTime returns the timestamp of a flag, once the server has accepted the time as it was typed.
 func exportTime(c *session, flag, prefix string) (op.Timestamp, error) {
 	at, err := fixedTime(c, flag)
-	if err == nil {
-		_, err = c.read([]string{"KEXISTS", prefix, "ASOF", at}) // A listing would step over all deleted names.
+	if err != nil {
+		return 0, err
+	}
+	_, err = c.read([]string{"KEXISTS", prefix, "ASOF", at}) // A listing would step over all deleted names.
+	if errors.Is(err, client.ErrCollected) {
+		err = nil // That may concern only this key. Otherwise the export gets the same error.
 	}
 	return timestampOf(at), err
 }

@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"kahuna/client"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/app/kvcopy"
+)
+
+// kvServer is a server for the tests of the kv subcommands.
+type kvServer struct {
+	t    *testing.T
+	addr string
+}
+
+func startKV(t *testing.T, env ...string) kvServer {
+	t.Parallel()
+	return kvServer{t, spawn(t, t.TempDir(), append(env, "KAHUNA_PARTITIONS=3")...).await("ready")["listen"].(string)}
+}
+
+// expect runs a command line, whose words are separated by single spaces, and returns its standard error.
+func (s kvServer) expect(line string, wantCode int, wantOut, wantLog string) string {
+	s.t.Helper()
+	code, out, log := command([]string{"KAHUNA_ADDR=" + s.addr}, strings.Split(line, " ")...)
+	if code != wantCode || out != wantOut || !strings.Contains(log, wantLog) {
+		s.t.Errorf("%q: exit %d, printed %q, logged %q; want %d, %q, %q", line, code, out, log, wantCode, wantOut, wantLog)
+	}
+	return log
+}
+
+// output runs a command line that must succeed.
+func (s kvServer) output(line string) string {
+	s.t.Helper()
+	code, out, log := command([]string{"KAHUNA_ADDR=" + s.addr}, strings.Split(line, " ")...)
+	if code != 0 {
+		s.t.Fatalf("%q: exit %d, logged %q", line, code, log)
+	}
+	return strings.TrimSpace(out)
+}
+
+func tempFile(t *testing.T, content string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// runUndo runs the command of a deletion's message in a shell that has no variables but env.
+func runUndo(t *testing.T, log string, env ...string) {
+	t.Helper()
+	_, rest, _ := strings.Cut(log, "run:\n")
+	line, _, _ := strings.Cut(rest, "\n")
+	shell := exec.Command("bash", "-o", "pipefail", "-c", `kahuna() { "$0" "$@"; }; `+line, os.Args[0])
+	shell.Env = append(env, asProgram+"=1")
+	if out, err := shell.CombinedOutput(); err != nil {
+		t.Fatalf("%q: %v: %s", log, err, out)
+	}
+}
+
+func TestExportAndImportCommands(t *testing.T) {
+	s := startKV(t)
+	const head, tail = `{"kahuna-export":1}` + "\n", `{"kahuna-export-end":true}` + "\n"
+	const line = `{"key":"a\u001b\n","value":"1"}` + "\n"
+	valid := tempFile(t, head+line+`{"key":"old","value":"1","expires":"2026-01-01T00:00:00Z"}`+tail)
+	s.output("cli ACL SETUSER reader on >pw ~* +@read")
+	const reader = " --user reader --password pw"
+
+	s.expect("kv import "+tempFile(t, head+line), exit.Refused, "", "line 2: the file is cut off")
+	s.expect("kv import "+valid+".missing", exit.Usage, "", "no such file")
+	s.expect("kv import "+valid+reader, exit.NoPermission, "", "nothing was changed")
+	s.expect("kv import --if-held "+valid, exit.Usage, "", "needs a surrounding lock")
+	s.expect("kv import --dry-run "+valid+reader, 0, "create\ta\x1b\\n\ndry run: 1 to create, 0 to change, 0 unchanged, 1 skipped\n", "")
+	before := s.output("cli TIMESTAMP")
+	s.expect("kv import "+valid, 0, "1 created, 0 changed, 0 unchanged, 1 skipped\n", `1 key whose expiry time has passed (first: "old")`)
+	s.expect("kv export"+reader, 0, head+line+tail, "exported 1 key as of timestamp")
+	s.expect("kv export --db 1", 0, head+tail, "exported 0 keys")
+	s.expect("kv export --as-of "+before, 0, head+tail, "timestamp "+before)
+	s.expect("kv export --as-of 2080-01-01T00:00:00Z", exit.Refused, "", "in the future")
+	s.expect("kv export --deleted-by -1ms", exit.Usage, "", "needs --as-of")
+	s.expect("kv export --as-of "+s.output("cli TIMESTAMP")+" --deleted-by "+before, exit.Usage, "", "swap them")
+
+	s.output("cli KSET b 1 LEASE " + s.output("cli LEASE GRANT 600000"))
+	s.expect("kv export b", 0, head+tail, `left out 1 key on a lease (first: "b")`)
+	consul := tempFile(t, `[{"key":"b","flags":0,"value":""},{"key":"c","flags":7,"value":""}]`)
+	s.expect("kv import "+consul, exit.No, "1 created, 0 changed, 0 unchanged, 1 skipped\n", "dropped Consul's flags of 1 key")
+
+	s.output("cli KSET lost 1 NOREV")
+	before = s.output("cli TIMESTAMP")
+	s.output("kv del lost")
+	s.expect("kv export lost --as-of "+before, exit.No, head+tail, "1 key with NOREV")
+
+	token := s.output("cli LOCK l me 600000")
+	s.output("cli LOCKBREAK l")
+	env := []string{"KAHUNA_ADDR=" + s.addr, "KAHUNA_LOCK_NAME=l", "KAHUNA_LOCK_TOKEN=" + token}
+	if code, _, log := command(env, "kv", "import", "--if-held", valid); code != exit.No || !strings.Contains(log, "no longer held") {
+		t.Errorf("without the lock: exit %d, logged %q", code, log)
+	}
+}
+
+func TestImportPromisesNoChangeOnlyIfCertain(t *testing.T) {
+	down := &client.ServerError{Text: "CLUSTERDOWN no leader"}
+	for _, x := range []struct {
+		err    error
+		report kvcopy.ImportReport
+		code   int
+		says   string
+	}{
+		{down, kvcopy.ImportReport{}, exit.Unavailable, "nothing was changed"},
+		{&client.BrokenError{Err: errors.New("a read failed")}, kvcopy.ImportReport{}, exit.Unavailable, "nothing was changed"},
+		{down, kvcopy.ImportReport{MayHaveWritten: true}, exit.Uncertain, "repeat the import"},
+		{&client.ServerError{Text: "NOTHELD no"}, kvcopy.ImportReport{MayHaveWritten: true, InDoubt: true}, exit.Uncertain, "one more batch"},
+	} {
+		err := explainImport(context.Background(), x.err, &x.report)
+		if exit.Code(err) != x.code || !strings.Contains(err.Error(), x.says) {
+			t.Errorf("%v after %+v: exit %d: %v", x.err, x.report, exit.Code(err), err)
+		}
+	}
+}
+
+func TestUndo(t *testing.T) {
+	s := startKV(t)
+	const prefix = "-it's\x1b$x\xff/"
+	s.output("cli ACL SETUSER app on >s3cret ~* +@all")
+	s.output("cli --db 2 -- MSET " + prefix + "a 1 " + prefix + "b 1")
+	list := func(want string) {
+		t.Helper()
+		s.expect("kv list --db 2", 0, strings.ReplaceAll(want, "P", prefix), "")
+	}
+	s.expect("kv del --db 2 --dry-run -- "+prefix+"a", exit.Usage, "", "needs --prefix")
+	s.expect("kv del --db 2 --prefix --dry-run -- "+prefix, 0, prefix+"a\n"+prefix+"b\n", "2 keys to delete")
+
+	log := s.expect("kv del --addr redis://app:s3cret@"+s.addr+"/2 --prefix -- "+prefix, 0, "2\n", "keeps the keys for 1d")
+	if strings.ContainsAny(log, "\x1b\xff") || strings.Contains(log, "s3cret") || !strings.Contains(log, "KAHUNA_PASSWORD") {
+		t.Errorf("logged %q", log)
+	}
+	s.output("kv set --db 2 -- " + prefix + "b newer")
+	runUndo(t, log, "KAHUNA_PASSWORD=s3cret")
+	list("Pa\t1\nPb\tnewer\n")
+
+	// The address comes from a variable, and the password from a file.
+	runUndo(t, s.expect("kv del --db 2 --user app --password-file "+tempFile(t, "s3cret")+" --prefix -- "+prefix, 0, "2\n", "--user app"))
+	list("Pa\t1\nPb\tnewer\n")
+}
+
+func TestUndoAfterASignal(t *testing.T) {
+	// A pessimistic transaction delays the second batch, so the signal arrives during the deletion.
+	s := startKV(t, "KAHUNA_TRANSACTION_WRITER_WAIT_MS=20000")
+	mset := "cli MSET"
+	for i := range 3 * batchKeysMax {
+		mset += fmt.Sprintf(" p%03d v", i)
+	}
+	s.output(mset)
+	blocker := client.New(client.Options{Addrs: []string{s.addr}})
+	defer blocker.Close()
+	if _, err := blocker.Pipeline(t.Context(), []string{"BEGIN", "PESSIMISTIC", "TIMEOUT", "300000"}, []string{"GET", fmt.Sprint("p", batchKeysMax)}); err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	del := exec.CommandContext(t.Context(), os.Args[0], "kv", "del", "--prefix", "p", "--addr", s.addr, "--timeout", testTimeout.String())
+	del.Env, del.Stderr = []string{asProgram + "=1"}, &log
+	since := s.output("cli TIMESTAMP")
+	if err := del.Start(); err != nil {
+		t.Fatal(err)
+	}
+	s.output("kv watch p --count 1 --since " + since)
+	if err := del.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	blocker.Close()
+	del.Wait()
+	if status := del.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGTERM {
+		t.Errorf("the command ended with %v and logged %q", del.ProcessState, &log)
+	}
+	runUndo(t, log.String())
+	s.expect("cli DBSIZE", 0, fmt.Sprintln(3*batchKeysMax), "")
+}
+
+func TestWatchInitialAndCount(t *testing.T) {
+	s := startKV(t)
+	s.output("cli MSET w 0 w1 0")
+	start := s.output("cli TIMESTAMP")
+	s.output("cli MSET w 1 w2 1 w3 1")
+	s.output("cli SET w4 1")
+	for flags, want := range map[string]string{
+		"--count 2":                               "2 w 1, 1 w2 1, 1 w3 1",
+		"--count 4 --keys-only":                   "2 w, 1 w2, 1 w3, 1 w4",
+		"--count 1 --initial":                     "START 1 w 0, START 1 w1 0, 2 w 1, 1 w2 1, 1 w3 1",
+		"--count 1 --initial --exact --meta":      "START 1 w initial 0, 2 w set 1",
+		"--count 1 --initial --exact --keys-only": "START 1 w, 2 w",
+	} {
+		var lines []string
+		for line := range strings.Lines(s.output("kv watch w --since " + start + " " + flags)) {
+			fields := strings.Fields(strings.Replace(line, start, "timestamp START", 1))
+			lines = append(lines, strings.Join(fields[1:], " "))
+		}
+		if got := strings.Join(lines, ", "); got != want {
+			t.Errorf("%s: got %q, want %q", flags, got, want)
+		}
+	}
+}
