@@ -28,7 +28,7 @@ func (d *prefixDeletion) logUndo() {
 		return
 	}
 	// A batch with an unknown outcome may still commit, so the period then ends when the user runs the command.
-	end, retention := openEnd, "history-retention-ms, one day by default"
+	end, retention := openEnd, "the time of history-retention-ms (1d by default)"
 	if !d.inDoubt {
 		d.timeout = min(d.timeout, unreachableTimeout)
 		if now, err := d.timestamp(); err == nil {

@@ -7,9 +7,12 @@ var errKeysOnly = errors.New(`no key of etcd's reply has a value; run etcdctl wi
 
 // parseEtcdKeys reads the array "kvs" of etcd's reply.
 func (p *parser) parseEtcdKeys() error {
+	if err := p.expect('['); err != nil {
+		return err
+	}
 	// etcd omits an empty value, as it omits all values for --keys-only.
 	var hasKey, hasValue bool
-	err := p.readArray(func(o *object) error {
+	err := p.readElements(func(o *object) error {
 		r := Record{Line: o.line, Type: String, Key: o.takeBase64("key")}
 		o.key = r.Key
 		hasKey = true

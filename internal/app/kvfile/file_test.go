@@ -100,7 +100,7 @@ func TestSampleAsPeopleSaveIt(t *testing.T) {
 		"UTF-16, no mark":    utf16Text(unicode.LittleEndian, unicode.IgnoreBOM, s),
 		"indented":           strings.NewReplacer(`{"`, "{\n  \"", `","`, "\",\n  \"", `\u00fc`, "ü").Replace(s),
 		"in an array":        "[" + strings.ReplaceAll(strings.TrimSpace(s), "\n", ",") + "]",
-		"edited":             strings.NewReplacer(`"0.1"`, "0.10", "03:04:05.678Z", "05:04:05.678+02:00", "\n", "\n\n").Replace(s),
+		"edited":             strings.NewReplacer(`"0.1"`, "0.10", "T03:04:05.678Z", " 05:04:05.678+0200", "\n", "\n\n").Replace(s),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if f, got := load(t, content); !slices.Equal(got, sampleRecords) || f.Keys != 8 {
@@ -112,8 +112,10 @@ func TestSampleAsPeopleSaveIt(t *testing.T) {
 
 func TestEtcdAndConsul(t *testing.T) {
 	want := []Record{{Key: "a", Type: String, Element: Element{Value: "\xff\x00"}}, {Key: "b", Type: String}}
-	if f, got := load(t, etcdSample); !slices.Equal(got, want) || f.Leased != (Tally{1, "c"}) {
-		t.Errorf("etcd: got %+v, and %v on a lease", got, f.Leased)
+	for _, content := range []string{etcdSample, "[" + etcdSample + "]"} {
+		if f, got := load(t, content); !slices.Equal(got, want) || f.Leased != (Tally{1, "c"}) {
+			t.Errorf("etcd: got %+v, and %v on a lease", got, f.Leased)
+		}
 	}
 	if f, got := load(t, consulSample); !slices.Equal(got, want) || f.Flagged != (Tally{1, "b"}) {
 		t.Errorf("Consul: got %+v, and %v with flags", got, f.Flagged)

@@ -2,6 +2,7 @@ package kvfile
 
 import (
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -40,8 +41,10 @@ func formatExpiry(unixMilli int64) string {
 }
 
 func parseExpiry(text string) (unixMilli int64, ok bool) {
-	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return max(at.UnixMilli(), 1), true // 0 would mean never.
+	for _, form := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700"} {
+		if at, err := time.Parse(form, strings.Replace(text, " ", "T", 1)); err == nil {
+			return max(at.UnixMilli(), 1), true // 0 would mean never.
+		}
 	}
 	unixMilli, err := strconv.ParseInt(text, 10, 64)
 	return unixMilli, err == nil && unixMilli > lastDateMilli

@@ -12,6 +12,8 @@ import (
 
 const knownFormats = "the file must be the output of kahuna kv export, consul kv export, or etcdctl get --prefix -w json"
 
+var errAfterEnd = errors.New("more follows the end of the export; move it before the end, or import each export by itself")
+
 // parser reads the JSON of all formats as a stream. Unlike encoding/json, its decoder refuses invalid UTF-8 and
 // repeated members, either of which would silently change a value.
 type parser struct {
@@ -25,7 +27,10 @@ func (p *parser) parse() error {
 	var err error
 	switch p.decoder.PeekKind() {
 	case '{':
-		err = p.parseObjects()
+		var other *object
+		if other, err = p.parseObjects(); other != nil {
+			return fmt.Errorf("line %d: no export begins with this object; %s", other.line, knownFormats)
+		}
 	case '[':
 		err = p.parseArray()
 	default:
@@ -41,7 +46,7 @@ func (p *parser) parse() error {
 	case err != nil:
 		return p.explain(err)
 	}
-	return fmt.Errorf("line %d: more follows the end of the export; move it before the end, or import each export by itself", p.line())
+	return fmt.Errorf("line %d: %w", p.line(), errAfterEnd)
 }
 
 // refuseStart returns the error for a file that begins with neither an object nor an array.
@@ -57,42 +62,43 @@ func (p *parser) refuseStart() error {
 	return fmt.Errorf("line %d: this is not an export; %s", p.line(), knownFormats)
 }
 
-// parseObjects reads a file that begins with an object.
-func (p *parser) parseObjects() error {
+// parseObjects reads an export of Kahuna or a reply of etcd. If the first object begins neither, it returns that object.
+func (p *parser) parseObjects() (other *object, err error) {
 	first, err := p.readObject(p.parseEtcdKeys)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case first.has("header") || first.has("kvs"):
-		return checkEtcdReply(first)
+		return nil, checkEtcdReply(first)
 	case first.has(headerMember):
-		return p.parseExport(first)
+		return nil, p.parseExport(first)
 	}
-	return fmt.Errorf("line %d: no export begins with this object; %s", first.line, knownFormats)
+	return first, nil
 }
 
-// parseArray reads an export of Consul, or one of Kahuna that jq --slurp has put into an array.
+// parseArray reads an export of Consul, or another one that jq --slurp has put into an array.
 func (p *parser) parseArray() error {
-	return p.readArray(func(o *object) error {
-		_, read := p.decoder.StackIndex(1)
-		if read > 1 || !o.has(headerMember) {
-			return p.addConsulKey(o)
-		}
-		if err := p.parseExport(o); err != nil {
-			return err
-		}
-		if p.decoder.PeekKind() == '{' {
-			return fmt.Errorf("line %d: more follows the end of the export; import each export by itself", p.line())
-		}
-		return nil
-	})
-}
-
-// readArray reads an array of objects.
-func (p *parser) readArray(each func(*object) error) error {
 	if err := p.expect('['); err != nil {
 		return err
 	}
+	if p.decoder.PeekKind() == ']' {
+		return p.expect(']')
+	}
+	first, err := p.parseObjects()
+	if err != nil {
+		return err
+	}
+	if first == nil {
+		return p.readElements(func(o *object) error { return fmt.Errorf("line %d: %w", o.line, errAfterEnd) })
+	}
+	if err := p.addConsulKey(first); err != nil {
+		return err
+	}
+	return p.readElements(p.addConsulKey)
+}
+
+// readElements reads the rest of an array of objects.
+func (p *parser) readElements(each func(*object) error) error {
 	for p.decoder.PeekKind() != ']' {
 		o, err := p.readObject(nil)
 		if err != nil {
