@@ -38,8 +38,6 @@ type prefixDeletion struct {
 	// pool runs the batches if there are holds.
 	pool     *client.Pool
 	progress progressLine
-	// stop receives a signal that ends the run after the current batch.
-	stop <-chan os.Signal
 	// listedAt is the snapshot of the listing, or 0 if it had none.
 	listedAt op.Timestamp
 	// deleted is the sum of the counts that the server has confirmed, and missed counts the other keys of those batches.
@@ -66,9 +64,8 @@ func kvDelPrefix(c *session, holds []lockrun.Hold) error {
 		return d.printKeys(keys)
 	}
 	stop, release := deferSignal()
-	d.stop = stop
-	err = d.deleteAll(keys)
-	late := release()
+	err = d.deleteAll(keys, stop)
+	signal := release()
 	if err == nil {
 		err = c.print(d.deleted, map[string]any{"prefix": d.prefix, "deleted": d.deleted})
 	}
@@ -76,13 +73,13 @@ func kvDelPrefix(c *session, holds []lockrun.Hold) error {
 		d.logUndo()
 	}
 	if interrupted, ok := errors.AsType[interruptedError](err); ok {
-		printError(c.log, err)
-		return raise(interrupted.signal)
+		signal = interrupted.signal
 	}
-	if late != nil {
-		return raise(late)
+	if signal == nil {
+		return err
 	}
-	return err
+	printError(c.log, err)
+	return raise(signal)
 }
 
 // printKeys ends a dry run.
@@ -101,7 +98,8 @@ func (d *prefixDeletion) printKeys(keys []string) error {
 	return nil
 }
 
-func (d *prefixDeletion) deleteAll(keys []string) error {
+// deleteAll deletes the keys in batches. A signal on stop ends it before the next batch.
+func (d *prefixDeletion) deleteAll(keys []string, stop <-chan os.Signal) error {
 	defer d.progress.clear()
 	if len(d.holds) > 0 {
 		d.pool = client.NewPool(d.options)
@@ -109,7 +107,7 @@ func (d *prefixDeletion) deleteAll(keys []string) error {
 	}
 	for rest := keys; len(rest) > 0; {
 		select {
-		case signal := <-d.stop:
+		case signal := <-stop:
 			return fmt.Errorf("stopped after deleting %s: %w", text.Count(int(d.deleted), "key"), interruptedError{signal})
 		default:
 		}

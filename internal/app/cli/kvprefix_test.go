@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -94,6 +95,7 @@ func TestPrefixDeletion(t *testing.T) {
 		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
 		"down later":     {listed(first, on("DEL pz", clusterDown)), exit.Uncertain, "deleting 7 keys;"},
 		"no DEL":         {listed(on(first.request, "-NOPERM no")), exit.NoPermission, "deleting 0 keys: NOPERM"},
+		"signal":         {listed(step{first.request, ":7", slow}), exit.Fatal, "deleting 7 keys: interrupted"},
 		"hold ends":      {fenced(on(assert.request, "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
 		"ends at commit": {fenced(assert, last, on("COMMIT", "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
 		"conflict":       {steps: fenced(assert, last, on("COMMIT", "-CONFLICT no"), begin, assert, last, commit)},
@@ -115,9 +117,13 @@ func TestPrefixDeletion(t *testing.T) {
 			if slices.Contains(x.steps, begin) {
 				d.holds = []lockrun.Hold{{Name: "l", Token: 5}}
 			}
+			stop := make(chan os.Signal, 1)
+			if name == "signal" {
+				time.AfterFunc(slow/2, func() { stop <- os.Interrupt })
+			}
 			keys, err := d.list()
 			if err == nil {
-				err = d.deleteAll(keys)
+				err = d.deleteAll(keys, stop)
 			}
 			if exit.Code(err) != x.code || !strings.Contains(fmt.Sprint(err), x.says) {
 				t.Errorf("exit %d: %v; want %d, %q", exit.Code(err), err, x.code, x.says)

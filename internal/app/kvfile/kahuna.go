@@ -9,7 +9,7 @@ import (
 func (p *parser) parseExport(header *object) error {
 	version, _ := header.take(headerMember)
 	if version.text != strconv.Itoa(formatVersion) {
-		return fmt.Errorf("line %d: the export has format %.20q, and this release reads format %d; use a newer kahuna", header.line, version.text, formatVersion)
+		return fmt.Errorf("line %d: the export has format %.20q, and this release reads format %d; correct the line, or use a newer kahuna", header.line, version.text, formatVersion)
 	}
 	if err := header.finish(); err != nil {
 		return err
