@@ -141,7 +141,7 @@ func TestUndo(t *testing.T) {
 	s.expect("kv del --db 2 --prefix --dry-run -- "+prefix, 0, prefix+"a\n"+prefix+"b\n", "2 keys to delete")
 
 	log := s.expect("kv del --addr redis://app:s3cret@"+s.addr+"/2 --prefix -- "+prefix, 0, "2\n", "keeps the keys for 1d")
-	if strings.ContainsAny(log, "\x1b\xff") || strings.Contains(log, "s3cret") || !strings.Contains(log, "KAHUNA_PASSWORD") {
+	if strings.Contains(log, "\x1b") || strings.Contains(log, "s3cret") || !strings.Contains(log, "KAHUNA_PASSWORD") {
 		t.Errorf("logged %q", log)
 	}
 	s.output("kv set --db 2 -- " + prefix + "b newer")

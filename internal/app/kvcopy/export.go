@@ -29,8 +29,8 @@ type ExportOptions struct {
 	Server
 	Prefix string
 	At     op.Timestamp
-	// DeletedBy, unless it is 0, selects only the keys that a command has deleted after At and up to this
-	// time. Each is written as it was just before its last such deletion.
+	// DeletedBy, unless it is 0, selects only the keys that were deleted after At and up to this time. Each is
+	// written in the version that its last such deletion has removed.
 	DeletedBy op.Timestamp
 	// Progress is called after each page.
 	Progress func(written int)
@@ -51,14 +51,8 @@ type exporter struct {
 	conns  []*conn
 	out    *kvfile.Writer
 	report ExportReport
-	// deletions is nil without DeletedBy.
-	deletions map[string]deletion
-}
-
-// deletion is the last deletion of a key.
-type deletion struct {
-	at       op.Timestamp
-	repeated bool
+	// changes has the keys that have changed between At and DeletedBy.
+	changes map[string]keyChanges
 }
 
 // version is a key that the export has to write, and the reply to its read.
@@ -88,16 +82,19 @@ func Export(ctx context.Context, o ExportOptions, w io.Writer) (ExportReport, er
 
 func (x *exporter) run(ctx context.Context) error {
 	if x.DeletedBy != 0 {
-		if err := x.loadDeletions(ctx); err != nil {
+		if err := x.loadChanges(ctx); err != nil {
 			return err
 		}
 	}
 	for after := []string(nil); ; {
 		page, next, err := x.list(ctx, after)
+		if err == nil && x.DeletedBy != 0 {
+			page, err = x.selectDeleted(ctx, page)
+		}
 		if err != nil {
 			return err
 		}
-		if err := x.read(ctx, page); err != nil {
+		if err := x.read(ctx, page, readAt); err != nil {
 			return err
 		}
 		for i := range page {
@@ -113,29 +110,6 @@ func (x *exporter) run(ctx context.Context) error {
 	}
 }
 
-// loadDeletions reads the change feed from At to DeletedBy.
-func (x *exporter) loadDeletions(ctx context.Context) error {
-	x.deletions = map[string]deletion{}
-	for position := x.At; position < x.DeletedBy; {
-		next, changes, err := x.conns[0].page(ctx, "KCHANGES", x.Prefix, "SINCE", decimal(position), "KEYSONLY", "META")
-		if err != nil {
-			return err
-		}
-		for i := range changes {
-			key, timestamp, event := changes[i].Field("key"), changes[i].Field("timestamp"), changes[i].Field("event")
-			if key == nil || timestamp == nil || event == nil {
-				return malformed("KCHANGES")
-			}
-			if at := op.Timestamp(timestamp.Int); event.Text == "delete" && at <= x.DeletedBy {
-				_, repeated := x.deletions[key.Text]
-				x.deletions[key.Text] = deletion{at, repeated}
-			}
-		}
-		position = op.Timestamp(next.Int)
-	}
-	return nil
-}
-
 // list returns the next page of keys. A listing has neither expiry times nor leases, so read fetches each key again. The
 // listing still asks for the values, because the server then ends the page before they get too large for the memory.
 func (x *exporter) list(ctx context.Context, after []string) (page []version, next client.Reply, err error) {
@@ -148,36 +122,30 @@ func (x *exporter) list(ctx context.Context, after []string) (page []version, ne
 		if len(entry.Parts) > 0 {
 			entry = entry.Parts[0]
 		}
-		d, deleted := x.deletions[entry.Text]
-		switch {
-		case x.deletions == nil:
-			page = append(page, version{key: entry.Text, at: x.At})
-		case deleted:
-			page = append(page, version{key: entry.Text, at: d.at - 1})
-		}
-		if d.repeated {
-			x.report.DeletedAgain.Add(entry.Text)
-		}
+		page = append(page, version{key: entry.Text, at: x.At})
 	}
 	return page, next, err
 }
 
+// versionCommand returns a command that reads a key at a timestamp.
+type versionCommand func(key string, at op.Timestamp) []string
+
 // read sets the replies of a page.
-func (x *exporter) read(ctx context.Context, page []version) error {
+func (x *exporter) read(ctx context.Context, page []version, command versionCommand) error {
 	var reading sync.WaitGroup
 	failures := make([]error, len(x.conns))
 	for i, share := range slices.Collect(slices.Chunk(page, pageKeys/exportConns)) {
-		reading.Go(func() { failures[i] = readVersions(ctx, x.conns[i], share) })
+		reading.Go(func() { failures[i] = readVersions(ctx, x.conns[i], share, command) })
 	}
 	reading.Wait()
 	return cmp.Or(failures...)
 }
 
 // readVersions leaves the error for a collected version in its reply.
-func readVersions(ctx context.Context, c *conn, versions []version) error {
+func readVersions(ctx context.Context, c *conn, versions []version, command versionCommand) error {
 	commands := make([][]string, len(versions))
 	for i, v := range versions {
-		commands[i] = readAt(v.key, v.at)
+		commands[i] = command(v.key, v.at)
 	}
 	return c.try(ctx, func(ctx context.Context) error {
 		replies, err := c.client.Pipeline(ctx, commands...)
@@ -191,18 +159,22 @@ func readVersions(ctx context.Context, c *conn, versions []version) error {
 	})
 }
 
+// checkReadable fails if the safe point has passed a collected version. Otherwise the version was written with NOREV.
+func (x *exporter) checkReadable(ctx context.Context, v *version) error {
+	_, _, err := x.conns[0].page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
+	return err
+}
+
 // write writes a key, or counts it as left out.
 func (x *exporter) write(ctx context.Context, v *version) error {
 	c := x.conns[0]
 	if v.reply.Err() != nil {
-		// If the timestamp is still readable, the safe point was not the cause.
-		_, _, err := c.page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
 		x.report.Lost.Add(v.key)
-		return err
+		return x.checkReadable(ctx, v)
 	}
 	s, err := parseStored(v.key, v.at, &v.reply)
-	if s == nil { // With DeletedBy, the key may have expired just before its deletion.
-		return err
+	if s == nil {
+		return cmp.Or(err, errors.New("the server has listed the key, but cannot read it; run the command again"))
 	}
 	if s.leased {
 		x.report.Leased.Add(v.key)

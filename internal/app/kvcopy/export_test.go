@@ -52,6 +52,22 @@ func TestExportOfDeletions(t *testing.T) {
 	}
 }
 
+func TestExportOfAnAsynchronousFlush(t *testing.T) {
+	f := start(t)
+	var lines []string
+	for i := range 3000 { // The flush deletes only some of them at once.
+		lines = append(lines, str(fmt.Sprintf("%04d", i), "1"))
+	}
+	f.imports(ImportOptions{}, file(lines...), counts{Created: len(lines)})
+	before := f.now()
+	f.do("SET 2999 2")
+	f.do("FLUSHDB ASYNC")
+	lines[2999] = str("2999", "2")
+	if got, report := f.export(ExportOptions{At: before, DeletedBy: f.now()}); got != file(lines...) {
+		t.Errorf("got %+v, and at the end %s", report, got[max(len(got)-100, 0):])
+	}
+}
+
 type writerFunc func([]byte) (int, error)
 
 func (w writerFunc) Write(b []byte) (int, error) { return w(b) }
