@@ -105,7 +105,6 @@ func TestFailedWriteDiverges(t *testing.T) {
 	}
 }
 
-
 func TestInvalidBootstrapPeers(t *testing.T) {
 	voter := Peer{ID: "a", Addr: "a", Voter: true}
 	for _, peers := range [][]Peer{{voter, {Addr: "b"}}, {voter, {ID: "b"}}, {voter, voter}, {{ID: "a", Addr: "a"}}} {

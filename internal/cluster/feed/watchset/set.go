@@ -101,10 +101,10 @@ type Set[R any] struct {
 
 	// mu guards the fields below and the watches. The feed calls back under its own lock, so the set never calls
 	// the feed under mu.
-	mu                      sync.Mutex
-	watches                 map[string]*watch[R]
+	mu                             sync.Mutex
+	watches                        map[string]*watch[R]
 	queued, advanced, ready, taken list.List
-	window                  window
+	window                         window
 
 	account   *memory.Account
 	heldBytes int
