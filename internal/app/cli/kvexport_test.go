@@ -154,6 +154,11 @@ func TestUndo(t *testing.T) {
 }
 
 func TestUndoAfterASignal(t *testing.T) {
+	t.Run("the batch ends", func(t *testing.T) { undoAfterASignal(t, true) })
+	t.Run("the batch hangs", func(t *testing.T) { undoAfterASignal(t, false) })
+}
+
+func undoAfterASignal(t *testing.T, batchEnds bool) {
 	// A pessimistic transaction delays the second batch, so the signal arrives during the deletion.
 	s := startKV(t, "KAHUNA_TRANSACTION_WRITER_WAIT_MS=20000")
 	mset := "cli MSET"
@@ -174,14 +179,18 @@ func TestUndoAfterASignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.output("kv watch p --count 1 --since " + since)
-	if err := del.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
+	for range 100 { // timeout(1) repeats its signal too.
+		del.Process.Signal(syscall.SIGTERM)
 	}
-	blocker.Close()
+	if batchEnds {
+		blocker.Close()
+	}
 	del.Wait()
+	blocker.Close()
 	if status := del.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGTERM {
 		t.Errorf("the command ended with %v and logged %q", del.ProcessState, &log)
 	}
+	s.output(fmt.Sprint("cli EXPIRE p", batchKeysMax, " 3600")) // An abandoned batch ends before this write.
 	runUndo(t, log.String())
 	s.expect("cli DBSIZE", 0, fmt.Sprintln(3*batchKeysMax), "")
 }

@@ -63,23 +63,26 @@ func kvDelPrefix(c *session, holds []lockrun.Hold) error {
 	if c.Bool("dry-run") {
 		return d.printKeys(keys)
 	}
-	stop, release := deferSignal()
+	var abort context.CancelFunc
+	c.ctx, abort = context.WithCancel(c.ctx)
+	defer abort()
+	stop, release := deferSignal(abort)
 	err = d.deleteAll(keys, stop)
-	signal := release()
 	if err == nil {
 		err = c.print(d.deleted, map[string]any{"prefix": d.prefix, "deleted": d.deleted})
 	}
 	if d.deleted > 0 || d.inDoubt {
 		d.logUndo()
 	}
+	received := release()
 	if interrupted, ok := errors.AsType[interruptedError](err); ok {
-		signal = interrupted.signal
+		received = interrupted.signal
 	}
-	if signal == nil {
+	if received == nil {
 		return err
 	}
 	printError(c.log, err)
-	return raise(signal)
+	return raise(received)
 }
 
 // printKeys ends a dry run.

@@ -99,11 +99,15 @@ func reloadOnHangup(load func() (*config.Config, error), log zerolog.Logger) (re
 	}
 }
 
-// deferSignal makes the first SIGINT, SIGTERM or SIGHUP arrive on a channel instead of ending the process. A second one
-// ends it, and a signal that the process ignores stays ignored. release restores the usual handling, and returns the
+// signalGrace is how long a command may go on after a deferred signal.
+const signalGrace = time.Second
+
+// deferSignal makes the first SIGINT, SIGTERM or SIGHUP arrive on a channel instead of ending the process. It calls abort
+// after signalGrace, and ends the process after twice that time. Further signals have no effect, because timeout(1) sends
+// its signal twice. A signal that the process ignores stays ignored. release restores the usual handling, and returns the
 // signal if the caller has not received it.
-func deferSignal() (first <-chan os.Signal, release func() os.Signal) {
-	caught, passed := make(chan os.Signal, 1), make(chan os.Signal, 1)
+func deferSignal(abort func()) (first <-chan os.Signal, release func() os.Signal) {
+	caught, passed, released := make(chan os.Signal, 1), make(chan os.Signal, 1), make(chan struct{})
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		if !signal.Ignored(s) {
 			signal.Notify(caught, s)
@@ -113,14 +117,27 @@ func deferSignal() (first <-chan os.Signal, release func() os.Signal) {
 	passing.Go(func() {
 		defer close(passed)
 		s, ok := <-caught
-		if ok {
-			passed <- s
+		if !ok {
+			return
+		}
+		passed <- s
+		end := func() {
 			signal.Stop(caught)
+			raise(s)
+		}
+		for _, step := range []func(){abort, end} {
+			select {
+			case <-released:
+				return
+			case <-time.After(signalGrace):
+				step()
+			}
 		}
 	})
 	return passed, func() os.Signal {
 		signal.Stop(caught)
 		close(caught)
+		close(released)
 		passing.Wait()
 		return <-passed
 	}
