@@ -1,8 +1,10 @@
 // Package watchset holds the watches of one connection, for KWATCH.
 //
-// A watch waits for one page at a time, and ends when the client takes that page. If the set keeps its watches, it
-// waits for the next page once the client asks for further events. The set holds pages only within a budget. It drops any other page, and reads it again
-// once the client has made room. That loses nothing, because the watch keeps its position.
+// A watch waits for one page at a time, and ends when the client takes that page. If the set keeps its watches, the
+// watch instead waits for its next page once the client asks for further events.
+//
+// The set holds pages only within a budget. It drops any other page, and reads it again once the client has made room.
+// That loses nothing, because the watch keeps its position.
 package watchset
 
 import (
