@@ -49,11 +49,13 @@ func kvExport(c *session) error {
 		return err
 	}
 	o := kvcopy.ExportOptions{Server: kvcopy.Server{Options: c.options, Timeout: c.timeout}, Prefix: strings.Join(c.args, "")}
-	if o.At, err = exportTime(c, "as-of", o.Prefix); err != nil {
+	o.At, err = exportTime(c, "as-of", o.Prefix)
+	if err != nil {
 		return err
 	}
 	if c.IsSet("deleted-by") {
-		if o.DeletedBy, err = exportTime(c, "deleted-by", o.Prefix); err != nil {
+		o.DeletedBy, err = exportTime(c, "deleted-by", o.Prefix)
+		if err != nil {
 			return err
 		}
 		if o.DeletedBy < o.At {
