@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { now } from "./clock.js";
 import { UncertainError } from "./errors.js";
 import { Guard } from "./guard.js";
 import { checkOptions, Request } from "./request.js";
@@ -104,13 +105,20 @@ export class Sequence {
     const madeUp = options.key === undefined;
     const windowMs = Math.ceil(Math.min(this.#pool.timeoutMs + KEY_MINUTES * 60_000, 1e12)); // the timeout may be infinite
     const newOptions = madeUp ? ["PX", windowMs] : [];
-    const send = () => new Request(this.#pool, { signal }).run("idempotent", [...command, "IDEM", key], { newOptions });
+    const request = new Request(this.#pool, { signal });
+    const began = now();
+    let reply;
+    const send = () => request.run("idempotent", [...command, "IDEM", key], { newOptions });
     try {
-      return await (madeUp ? Guard.send(this.#pool, command, send) : send());
+      reply = await (madeUp ? Guard.send(this.#pool, command, send) : send());
     } catch (error) {
       if (!(error instanceof UncertainError)) throw error;
       const advice = `repeat the call with the key ${JSON.stringify(key)}${madeUp ? ` within ${KEY_MINUTES} minutes` : ""} to leave no gap`;
       throw new UncertainError(`${error.message}; ${advice}`, { cause: error.cause });
     }
+    if (madeUp && request.unanswered && now() - began >= windowMs) {
+      throw new UncertainError(`sequence ${JSON.stringify(this.#name)} may have a gap: a retry came after its key had expired`);
+    }
+    return reply;
   }
 }

@@ -422,6 +422,20 @@ simulated("a refusal leaves an earlier attempt uncertain", async (client, server
   assert.deepEqual(...server.received("SEQNEXT"));
 });
 
+simulated("a retry after the expiry of its key is uncertain", async (client, server) => {
+  const call = (replies, pauseMs) => {
+    server.script = ([name]) => {
+      if (name !== "SEQNEXT") return undefined;
+      if (replies.length === 1) server.suspendedMs += pauseMs;
+      return replies.shift();
+    };
+    return client.sequence("s").next();
+  };
+  assert.equal(await call([errorReply("UNCERTAIN"), 5n], 609_000), 5n);
+  assert.equal(await call([5n], 611_000), 5n);
+  await assert.rejects(call([errorReply("UNCERTAIN"), 5n], 611_000), { name: "UncertainError", message: /may have a gap/ });
+});
+
 simulated("only a made-up key has an expiry", async (client, server) => {
   await client.sequence("s").next({ key: "own" });
   await client.sequence("s").next();

@@ -536,6 +536,24 @@ class Retries(unittest.TestCase):
         self.assertEqual(first, second)
 
     @simulated
+    async def test_a_retry_after_the_expiry_of_its_key_is_uncertain(self, client: Client, server: Server) -> None:
+        async def call(replies: list[Any], pause: float) -> int:
+            def script(command: list[str]) -> Any:
+                if command[0] != "SEQNEXT":
+                    return NotImplemented
+                if len(replies) == 1:
+                    server.suspended += pause
+                return replies.pop(0)
+
+            server.script = script
+            return await client.sequence("s").next()
+
+        self.assertEqual(await call(["UNCERTAIN", 5], 609), 5)
+        self.assertEqual(await call([5], 611), 5)
+        with self.assertRaisesRegex(kahuna.UncertainError, "may have a gap"):
+            await call(["UNCERTAIN", 5], 611)
+
+    @simulated
     async def test_only_a_made_up_key_has_an_expiry(self, client: Client, server: Server) -> None:
         await client.sequence("s").next(key="own")
         await client.sequence("s").next()

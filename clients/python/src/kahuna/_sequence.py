@@ -3,6 +3,7 @@
 import secrets
 from typing import Any
 
+from . import _clock
 from ._guard import send_guarded
 from ._pool import Pool
 from ._request import Arg, Effect, Request, millis
@@ -67,13 +68,21 @@ class Sequence:
 
     async def _next(self, key: str | None, *options: Arg) -> Any:
         command = ("SEQNEXT", self.name, *options, "IDEM")
-        limit = ""
+        request = Request(self._pool)
+        if key is not None:
+            try:
+                return await request.run(Effect.IDEMPOTENT, *command, key)
+            except UncertainError as error:
+                raise UncertainError(f"{error}; repeat the call with key={key!r} to leave no gap") from error
+        key = secrets.token_hex(16)
+        window = min(self._pool.timeout + 60 * _KEY_MINUTES, 1e9)  # the timeout may be infinite
         try:
-            if key is not None:
-                return await Request(self._pool).run(Effect.IDEMPOTENT, *command, key)
-            key = secrets.token_hex(16)
-            limit = f" within {_KEY_MINUTES} minutes"
-            window = min(self._pool.timeout + 60 * _KEY_MINUTES, 1e9)  # the timeout may be infinite
-            return await send_guarded(self._pool, Effect.IDEMPOTENT, *command, key, new_options=("PX", millis(window)))
+            reply = await send_guarded(
+                self._pool, Effect.IDEMPOTENT, *command, key, request=request, new_options=("PX", millis(window))
+            )
         except UncertainError as error:
-            raise UncertainError(f"{error}; repeat the call with key={key!r}{limit} to leave no gap") from error
+            advice = f"repeat the call with key={key!r} within {_KEY_MINUTES} minutes to leave no gap"
+            raise UncertainError(f"{error}; {advice}") from error
+        if request.unanswered and _clock.now() - request.first_sent >= window:
+            raise UncertainError(f"sequence {self.name!r} may have a gap: a retry came after its key had expired")
+        return reply
