@@ -219,8 +219,8 @@ func (l *Limits) StatusError(s op.Status, o op.Op) error {
 		return resp.Error("ERR the owner already holds lock '" + QuoteArg(o.Target().Key, 128) + "' with another token; see LOCKINFO")
 	}
 	if dump, ok := o.(*op.Dump); ok && s == op.ReadLimit {
-		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename until the upgrade is finalized "+
-			"(limit %d bytes; see transaction-bytes-max)", QuoteArg(op.ClientName(dump.Key), 128), dump.MaxBytes))
+		return resp.Error(fmt.Sprintf("ERR collection '%s' is too large to copy or rename (limit %d bytes); raise transaction-bytes-max",
+			QuoteArg(op.ClientName(dump.Key), 128), dump.MaxBytes))
 	}
 	if s == op.ReadLimit && o.ReadOnly() && l.ReplyBytes < collection.ReadBytesMax {
 		return ReplyTooLarge(l.ReplyBytes)

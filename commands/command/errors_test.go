@@ -105,3 +105,11 @@ func TestUncertainNeverSaysThatNothingWasChanged(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedCopyNamesTheSetting(t *testing.T) {
+	err := new(Limits).StatusError(op.ReadLimit, &op.Dump{Key: []byte("tags"), MaxBytes: 65536})
+	const want = "ERR collection 'tags' is too large to copy or rename (limit 65536 bytes); raise transaction-bytes-max"
+	if err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
