@@ -23,7 +23,6 @@ type kvServer struct {
 }
 
 func startKV(t *testing.T, env ...string) kvServer {
-	t.Parallel()
 	return kvServer{t, spawn(t, t.TempDir(), append(env, "KAHUNA_PARTITIONS=3")...).await("ready")["listen"].(string)}
 }
 

@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// command runs a command line in this process and returns its exit code and output.
+// command runs a command line in this process and returns its exit code and output. Its callers must not
+// run in parallel, because urfave/cli writes to its global help flag and help command.
 func command(environ []string, args ...string) (code int, out, log string) {
 	var o, l bytes.Buffer
 	p := program{out: &o, log: &l, environ: environ, serve: daemon.Run, exit: func(int) { panic("exit") }}
