@@ -9,7 +9,7 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// sections lists the parts that have rounds, with their headings in docs/benchmarks.md.
+// sections lists the parts that have rounds, with the headings of their tables.
 var sections = []struct {
 	part, title string
 	write       func(*strings.Builder, []*Report)
