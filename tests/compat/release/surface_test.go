@@ -56,7 +56,7 @@ func flagFacts(t *testing.T) (facts []string) {
 	for _, command := range []string{
 		"server", "lock", "ping", "restore", "demo", "kv get", "kv set", "kv del", "kv watch",
 		"seq next", "seq get", "seq create", "kv list", "locks", "lease", "status", "backup", "backup verify", "recover", "import", "rollout", "seq alter",
-		"cli",
+		"cli", "kv export", "kv import",
 	} {
 		_, help := run(t, append(strings.Fields(command), "--help")...)
 		for _, m := range flags.FindAllStringSubmatch(help, -1) {
@@ -85,6 +85,7 @@ func shellFacts(t *testing.T, s *server) (facts []string) {
 		"lease --key a=b ADDR -- true", "lease --key a=b ADDR -- false", "backup verify /nonexistent", "import",
 		"kv set old/a 1 ADDR", "kv del --prefix old/ ADDR", "kv del --prefix absent/ ADDR",
 		"seq create padded --start 010 ADDR", "seq next padded ADDR", "lock free --spread ADDR -- true", "lease --key a=b --spread ADDR -- true",
+		"kv del --prefix dir/ --dry-run ADDR", "kv import /nonexistent ADDR",
 	} {
 		code, out := run(t, strings.Fields(strings.ReplaceAll(line, "ADDR", "--addr "+s.Listen))...)
 		facts = append(facts, fmt.Sprintf("shell %s: exit %d, %q", line, code, timestamps.ReplaceAllString(out, "T")))
