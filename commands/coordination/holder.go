@@ -25,7 +25,7 @@ func takeHolder(p *command.Parser) op.Timestamp {
 // If the lease and the lock share a partition, both operations form one op.Multi in the connection's batch. A
 // pipeline of such releases then takes one log entry, like a pipeline of plain ones.
 func releaseAsHolder(p *command.Parser, held *op.LeaseHeld, release *op.LockRelease) command.Request {
-	r := command.Request{Run: func(ctx context.Context, c *command.Call) error { return runRelease(ctx, c, held, release) }}
+	r := command.Request{Run: command.Preconditions{Holder: held}.Request(release, command.ReplyDone).Run}
 	if !p.Lessor.SharePartition(held.Target(), release.Target()) {
 		return r
 	}
@@ -38,22 +38,4 @@ func releaseAsHolder(p *command.Parser, held *op.LeaseHeld, release *op.LockRele
 	r.Lease = &command.LeaseHooks{OutsideTxn: &plain}
 	plain.Lease.IfParted = new(r)
 	return r
-}
-
-// runRelease runs UNLOCK with LEASE and HOLDER as a transaction. If there is nothing to release, it only checks the holder.
-func runRelease(ctx context.Context, c *command.Call, held *op.LeaseHeld, release *op.LockRelease) (err error) {
-	pre, free := command.Preconditions{Holder: held}, false
-	if !c.InTxn {
-		free, err = c.Lessor.WriteBarrierIfFree(ctx, release)
-	}
-	switch {
-	case err != nil:
-		return err
-	case !free:
-		return pre.Request(release, command.ReplyDone).Run(ctx, c)
-	}
-	if _, err = pre.Run(ctx, c, nil); err == nil {
-		c.W.Int(0)
-	}
-	return err
 }

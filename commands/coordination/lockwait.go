@@ -105,14 +105,8 @@ func (w *leasedWait) tryAcquire(ctx context.Context) (op.Result, error) {
 		}
 		return op.Result{}, w.markLease(ctx)
 	}
-	contended, err := c.Lessor.Contended(ctx, o)
-	if err != nil {
-		return op.Result{}, err
-	}
-	if !contended {
-		if res, err := w.pre.Run(ctx, c, o); !errors.Is(err, coord.ErrConflict) {
-			return res, err
-		}
+	if res, err := w.pre.Run(ctx, c, o); !errors.Is(err, coord.ErrConflict) {
+		return res, err
 	}
 	return op.Result{}, w.markLease(ctx)
 }

@@ -38,14 +38,10 @@
 // although its end has been announced already.
 //
 // Whatever gets timestamps without a Notice raises the floor of the Table, which refuses all earlier facts: a previous
-// oracle, the fast path of a single partition, and a request of cluster version 8.
+// oracle, and the fast path of a single partition.
 //
 // A guarded write can still be in flight when a later release completes. Reads of its keys wait for it
 // (partition/writeset.go), so neither the next holder nor the release of a lease misses it.
 //
 // tests/model/guarded.pml verifies the protocol.
-//
-// # Cluster version 8
-//
-// Guards begin with version 9. Only version 8 needs internal/cluster/tso/v8.go and internal/cluster/lessor/v8.go.
 package guard

@@ -12,20 +12,21 @@ import (
 type ClusterVersion byte
 
 const (
-	V1 ClusterVersion = iota // release 1.0.0
-	V2                       // release 1.1.0
-	V3                       // release 1.2.0
-	V4                       // release 1.3.0
-	V5                       // release 1.4.0
-	V6                       // release 1.5.0
-	V7                       // release 1.6.0
-	V8                       // releases 1.7.0 and 1.8.0
-	V9                       // release 1.9.0
+	V1  ClusterVersion = iota // release 1.0.0
+	V2                        // release 1.1.0
+	V3                        // release 1.2.0
+	V4                        // release 1.3.0
+	V5                        // release 1.4.0
+	V6                        // release 1.5.0
+	V7                        // release 1.6.0
+	V8                        // releases 1.7.0 and 1.8.0
+	V9                        // release 1.9.0
+	V10                       // release 1.10.0
 
 	// Oldest is the lowest version at which this build serves. It applies older log entries.
-	Oldest = V8
+	Oldest = V9
 	// Newest is the highest version that this build supports.
-	Newest = V9
+	Newest = V10
 )
 
 // Number returns 1 for V1, 2 for V2, and so on.

@@ -26,7 +26,7 @@ var (
 
 // mayGuard reports whether guards can replace some of a job's known operations.
 func (c *Coordinator) mayGuard(j *Job) bool {
-	return c.o.SingleEntry && slices.ContainsFunc(j.Ops, guard.Replaces) && c.router.Version().Get() >= op.V9
+	return c.o.SingleEntry && slices.ContainsFunc(j.Ops, guard.Replaces)
 }
 
 // unguardedKeys returns the keys of a job that must share a partition if guards replace its preconditions.

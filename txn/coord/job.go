@@ -23,8 +23,6 @@ type Job struct {
 	// Encode, if not nil, describes the transaction to an Executor. It returns nil if the transaction can
 	// only run as Ops or Run.
 	Encode func() []byte
-	// BeforeWait, if not nil, is called each time before a commit across partitions waits for a pessimistic lock.
-	BeforeWait func()
 
 	ofSteps   bool      // Run and Encode are those of several steps
 	ofMembers bool      // they are those of a shared commit

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/commit/committest"
 	"kahuna/txn/contention"
@@ -52,7 +51,7 @@ func TestChoiceOfPath(t *testing.T) {
 			return s.runJob(&Job{Ops: []op.Op{&op.Absent{Key: []byte("a")}}})
 		}), nil, nil, "..."},
 		{"a failed precondition", with(twoPhases, func(s *scriptedRouter) error {
-			s.version = clusterversion.New(op.V8) // It has no guards.
+			s.c.o.SingleEntry = false // Guards need single entries.
 			return s.runJob(&Job{Ops: append(opsOf("a"), &op.LockHeld{Name: []byte("b")})})
 		}), nil, errNotDone, "read(a) read(b); reply"},
 		{"known operations wait for latches after a conflict", with(retrying, exec("a b")), outcomes{"part(a)": twice, "part(b)": twice}, nil,

@@ -56,9 +56,6 @@ func (x *execution) passLocks(locked []op.Name) error {
 	if x.job.ofMembers { // The members that write these names wait on their own nodes, and then share a later commit.
 		return nil
 	}
-	if x.job.BeforeWait != nil {
-		x.job.BeforeWait()
-	}
 	return errNeedsTurn
 }
 

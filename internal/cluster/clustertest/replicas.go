@@ -186,3 +186,21 @@ func AwaitRemoval(t *testing.T, fatal <-chan error) {
 		t.Fatal("the removed node did not stop")
 	}
 }
+
+// AddNodeWithoutReplicas adds a drained member, which needs the other nodes for every request, and returns its index.
+func (c *Cluster) AddNodeWithoutReplicas() int {
+	c.t.Helper()
+	i := len(c.Nodes)
+	c.Nodes = append(c.Nodes, nil)
+	c.Open(i)
+	c.WaitReady(i)
+	n := c.Nodes[i]
+	c.Wait(func() error { return n.Operator().Drain(c.t.Context(), n.Identity().Node(), false) })
+	c.Wait(func() error {
+		if held := len(n.Replicas()); held > 1 { // Every member has a replica of the meta group.
+			return fmt.Errorf("node %d has %d replicas", i, held)
+		}
+		return nil
+	})
+	return i
+}

@@ -22,7 +22,6 @@ import (
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/tso"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -33,7 +32,6 @@ type Router interface {
 	Try(ctx context.Context, ops []op.Op) []op.Outcome
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Partition(n op.Name) uint32
-	Version() *clusterversion.Tracker
 }
 
 // Coordinator runs transactions. *coord.Coordinator implements it.
@@ -54,7 +52,6 @@ type Service struct {
 
 	ids    tso.IDCache
 	jobs   jobs
-	names  nameMutexes
 	keeper keeper
 	waits  *Waits
 }
@@ -134,13 +131,8 @@ const conflictAttempts = 3
 // Write runs preconditions (op.Precondition) and a final write atomically, with the results of
 // Coordinator.Atomic.
 func (s *Service) Write(ctx context.Context, ops []op.Op) (results []op.Result, done bool, err error) {
-	unlock, err := s.lockNames(ctx, ops)
-	if err != nil {
-		return nil, false, err
-	}
-	defer unlock()
 	for attempt := 1; ; attempt++ {
-		out, err := s.coord.Run(ctx, &coord.Job{Ops: ops, BeforeWait: unlock})
+		out, err := s.coord.Run(ctx, &coord.Job{Ops: ops})
 		if !errors.Is(err, coord.ErrConflict) || attempt == conflictAttempts {
 			return out.Results, out.Done, err
 		}

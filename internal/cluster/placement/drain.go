@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"kahuna/internal/op"
 )
 
 // ErrQuorum reports that a node cannot drain or leave because a group would lose its quorum.
@@ -83,8 +81,7 @@ const tolerantVoters = 3
 //
 // The exception is a cluster with one active node, which must be able to serve alone.
 func (v *view) retainDraining(g *group, most int) {
-	// A node of 1.8.0 reports a drain as finished only once the drained node has no replica.
-	if v.s.Version < op.V9 || v.active < 2 {
+	if v.active < 2 {
 		return
 	}
 	candidates := 0

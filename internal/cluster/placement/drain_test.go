@@ -59,15 +59,6 @@ func TestVotersAfterADrain(t *testing.T) {
 	}
 }
 
-// A node of the previous release would never report a drain that retains replicas as finished.
-func TestDrainDropsReplicasBeforeVersion9(t *testing.T) {
-	c := still(t, 3, 1, 3)
-	c.s.Version = op.V8
-	c.setStatus(Draining, "n00")
-	c.settle()
-	expect(t, "voters", c.sizes(), "1 2")
-}
-
 func TestRetainedReplicaMovesToANewNode(t *testing.T) {
 	c := still(t, 3, 1, 3)
 	c.setStatus(Draining, "n00")

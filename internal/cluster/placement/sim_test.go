@@ -195,7 +195,7 @@ func (c *cluster) do(decisions []Decision) {
 // replication factor is at least three, and the cluster is not being reduced to one node.
 func (c *cluster) checkThreeVoters(decisions []Decision, next *State) {
 	for _, d := range decisions {
-		if d.Kind != SetReplicas && d.Kind != SetMetaVoters || next.Version < op.V9 {
+		if d.Kind != SetReplicas && d.Kind != SetMetaVoters {
 			continue
 		}
 		after, voters, excused := next.MetaVoters, 0, next.Replication < 3 || next.ActiveNodes() < 2

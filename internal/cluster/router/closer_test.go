@@ -163,17 +163,16 @@ func TestListingOutlastsALeader(t *testing.T) {
 	})
 }
 
-// Before version 9, a listing sends one request to each leader for all of its partitions.
+// On a node without replicas, a listing sends one request to each leader for all of its partitions.
 func TestListingAtTheLeadersOutlastsOne(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 3, 2, 1)
-		c.Version = op.V8
 		c.Tune = func(_ int, cfg *node.Config) { cfg.KeepLeaders = true }
 		c.OpenAll()
 		defer c.Close()
-		lister := c.AwaitLeader(0)
-		leader := (lister + 1) % 3
+		lister := c.AddNodeWithoutReplicas()
+		leader := (c.AwaitLeader(0) + 1) % 3
 		for _, id := range []uint32{1, 2} {
 			c.Wait(func() error {
 				return c.Nodes[lister].Operator().Lead(t.Context(), id, c.Nodes[leader].Identity().Node())
@@ -183,19 +182,6 @@ func TestListingAtTheLeadersOutlastsOne(t *testing.T) {
 		c.Net.Isolate(c.PeerAddress(leader))
 		if took := expectListing(t, c, lister, "v"); took > 2*time.Second {
 			t.Errorf("the listing took %v", took)
-		}
-	})
-}
-
-func TestOnlyLeadersListBeforeVersion9(t *testing.T) {
-	dir := disktest.Dir(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 3, 1, op.V8)
-		defer c.Close()
-		node := notLeading(c)
-		writeAll(c, node, "v")
-		if expectListing(t, c, node, "v"); followerReads(c, node) > 0 {
-			t.Error("a follower has served a listing")
 		}
 	})
 }

@@ -30,7 +30,7 @@ var (
 
 	// Late copy: it carries no timestamp. The leader closes a fresh one, as for any read.
 	closeMethod = rpc.NewMethod[closeRequest, closeResponse](rpc.CloseTimestamp)
-	// Late copy: see readMethod. Nodes send it from cluster version 9.
+	// Late copy: see readMethod.
 	closeAtMethod = rpc.NewMethod[closeAtRequest, closeAtResponse](rpc.CloseAt)
 )
 

@@ -161,20 +161,25 @@ func TestFlushFailsWithAPartition(t *testing.T) {
 	})
 }
 
-// An ordered scan over partitions that three nodes lead calls each node once per page. From version 9, it reads the local
-// replicas, and needs no call for further pages.
+// An ordered scan over partitions that three nodes lead calls each node once per page. A node that has all replicas
+// reads those, and needs no call for further pages.
 func TestOrderedScanCallsEachNodeOnce(t *testing.T) {
 	longtest.SkipIfShort(t)
 	const partitions = 24
-	testOrderedScanCalls(t, op.V8, partitions, rpc.ScanForUser, partitions/2)
-	testOrderedScanCalls(t, op.V9, partitions, rpc.CloseAt, 0)
+	testOrderedScanCalls(t, false, partitions, rpc.ScanForUser, partitions/2)
+	testOrderedScanCalls(t, true, partitions, rpc.CloseAt, 0)
 }
 
-func testOrderedScanCalls(t *testing.T, version op.ClusterVersion, partitions int, call rpc.Kind, laterCallsMax int) {
+func testOrderedScanCalls(t *testing.T, hasReplicas bool, partitions int, call rpc.Kind, laterCallsMax int) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.StartAt(t, dir, 3, partitions, version)
+		c := clustertest.Start(t, dir, 3, partitions)
 		defer c.Close()
+		listers, leaders := c.Nodes, int64(2)
+		if !hasReplicas {
+			first := c.AddNodeWithoutReplicas()
+			listers, leaders = c.Nodes[first:], 3
+		}
 		rng := rand.New(rand.NewPCG(1, 6))
 		model := fillKeys(t, c.Nodes[0], rng)
 		for began := time.Now(); ; time.Sleep(time.Second) {
@@ -192,7 +197,7 @@ func testOrderedScanCalls(t *testing.T, version op.ClusterVersion, partitions in
 		// The scheduler decides whether a leader's confirmations take one message to a voter or two. With one slow node,
 		// the other two ask only each other, so a scan takes at most eight confirmations and two reads.
 		c.Net.Distance(clustertest.Address(2), 3*time.Millisecond)
-		for i, n := range c.Nodes {
+		for i, n := range listers {
 			scanAll(t, n, &op.Scan{Space: op.SpaceKey, Limit: 50, ByName: true, Values: true}, model)
 			at, err := n.Router().Now(t.Context(), 1)
 			if err != nil {
@@ -215,7 +220,7 @@ func testOrderedScanCalls(t *testing.T, version op.ClusterVersion, partitions in
 				}
 			}
 			scan()
-			if got := reads.Load(); got != 2 || others.Load() > 0 {
+			if got := reads.Load(); got != leaders || others.Load() > 0 {
 				t.Errorf("node %d sent %d calls and %d other reads, want one call to each other node", i, got, others.Load())
 			}
 			fewest := math.MaxInt // Heartbeats may add calls.

@@ -41,7 +41,7 @@ func (sr *scanReader) ScanLocally(ctx context.Context, s *op.Scan) *op.Result {
 // followedParts returns the parts of a scan if this node has a replica of each, and needs another node for some.
 // Otherwise it returns nil.
 func (sr *scanReader) followedParts(s *op.Scan) (parts []partition.Part) {
-	if !sr.usesNameIndex(s) || sr.r.Version().Get() < op.V9 {
+	if !sr.usesNameIndex(s) {
 		return nil
 	}
 	follows := false

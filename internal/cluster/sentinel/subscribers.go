@@ -13,10 +13,8 @@ import (
 const subscribersTimeout = 300 * time.Millisecond
 
 // A node answers subscribersRPC with one of these values, and a master takes any but noSubscribers to mean that there are some.
-// Release 1.8.0 exchanges a set of bits, one for each kind of subscriber.
 const (
-	noSubscribers rpc.Uint = 0
-	// someSubscribers is the bit that makes a master of 1.8.0 pause the same connections as this release.
+	noSubscribers   rpc.Uint = 0
 	someSubscribers rpc.Uint = 2
 )
 
@@ -35,7 +33,7 @@ func (s *Service) reportedSubscribers() rpc.Uint {
 }
 
 // mayHaveSubscribers reports whether any Sentinel port has a subscriber. It assumes one at a reachable node that gives
-// no answer, such as a node of release 1.7.0.
+// no answer.
 func (s *Service) mayHaveSubscribers(ctx context.Context, r Record) bool {
 	var found atomic.Bool
 	var asking sync.WaitGroup

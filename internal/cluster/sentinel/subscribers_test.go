@@ -27,13 +27,6 @@ func TestSubscriberAtAnyNodeCausesAPause(t *testing.T) {
 	}
 }
 
-// The bits of release 1.8.0 for the kinds of subscribers.
-const (
-	namedSubscriber rpc.Uint = 1 << iota
-	unnamedSubscriber
-	lingeringSubscriber
-)
-
 func TestAnswersOfOtherNodes(t *testing.T) {
 	for name, c := range map[string]struct {
 		unknown bool // The node does not know the question.
@@ -43,10 +36,8 @@ func TestAnswersOfOtherNodes(t *testing.T) {
 	}{
 		"none, just in time": {delay: subscribersTimeout - time.Millisecond},
 		"none, too late":     {delay: subscribersTimeout + time.Millisecond, pauses: true},
-		"1.7.0":              {unknown: true, pauses: true},
-		"1.8.0, named":       {answer: namedSubscriber, pauses: true},
-		"1.8.0, unnamed":     {answer: unnamedSubscriber, pauses: true},
-		"1.8.0, lingering":   {answer: lingeringSubscriber, pauses: true},
+		"an error":           {unknown: true, pauses: true},
+		"some":               {answer: someSubscribers, pauses: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withServices(t, func(f *fixture) {
@@ -65,10 +56,9 @@ func TestAnswersOfOtherNodes(t *testing.T) {
 	}
 }
 
-// A master of 1.8.0 pauses unnamed connections only if it learns of an unnamed subscriber, and of no lingering one.
-func TestAnswerForAMasterOfTheLastRelease(t *testing.T) {
+func TestAnswerForTheMaster(t *testing.T) {
 	withServices(t, func(f *fixture) {
-		for isSubscribed, want := range map[bool]rpc.Uint{false: 0, true: unnamedSubscriber} {
+		for isSubscribed, want := range map[bool]rpc.Uint{false: 0, true: someSubscribers} {
 			f.third.isSubscribed.Store(isSubscribed)
 			got, err := subscribersRPC.Call(f.t.Context(), f.master.endpoint, f.third.id, rpc.Empty{})
 			if got != want || err != nil {

@@ -166,7 +166,7 @@ func (s *Service) fetch(ctx context.Context, node string, req request) (grant, e
 var errStaleTerm = errors.New("cannot confirm the term of the TSO leader")
 
 func (s *Service) fetchOnce(ctx context.Context, node string, req timestampsRequest) (grant, error) {
-	resp, err := s.callTimestamps(ctx, node, req)
+	resp, err := timestampsMethod.Call(ctx, s.deps.Endpoint, node, req)
 	if err != nil {
 		s.deps.Routes.ForgetHint(fsm.Meta, node)
 		return resp, err

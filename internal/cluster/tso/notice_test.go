@@ -63,10 +63,6 @@ func TestSharedRequestKeepsThePositionsOfAnnouncements(t *testing.T) {
 func TestTimestampsWithoutANoticeRaiseTheFloor(t *testing.T) {
 	onFixture(t, "abc", func(f *fixture) {
 		a, b := f.lead("a"), f.nodes["b"]
-		f.state.Version = op.V8
-		wantAnswers(f, b, "a caller at version 8", nil)
-		wantAnswers(f, a, "version 8", guard.Answers{cell: announce(f, b) + 1})
-
 		epoch, _ := fakeReplica{a, 1}.LeaderEpoch()
 		a.oracle.enable(epoch, a.oracle.revocationCount())
 		local, _ := a.NextLocal(epoch, 1)
@@ -78,9 +74,5 @@ func TestTimestampsWithoutANoticeRaiseTheFloor(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantAnswers(f, b, "a new oracle", guard.Answers{cell: highWater})
-	})
-	onDistantFixture(t, 4*ms, func(f *fixture, b *fakeNode) {
-		f.state.Version = op.V8
-		wantAnswers(f, f.nodes["a"], "a distant caller at version 8", guard.Answers{cell: announce(f, b) + 1})
 	})
 }

@@ -125,7 +125,6 @@ func New(ctx context.Context, cfg Config, deps Deps) *Service {
 	s.client.running = workerpool.NewFuncs(ctx)
 	timestampsMethod.Handle(deps.Endpoint, s.handleTimestamps)
 	unconfirmedMethod.Handle(deps.Endpoint, s.handleUnconfirmed)
-	s.registerV8()
 	confirmTermMethod.Handle(deps.Endpoint, s.handleConfirmTerm)
 	queryWitnessMethod.Handle(deps.Endpoint, s.handleQueryWitness)
 	syncWitnessMethod.Handle(deps.Endpoint, s.handleSyncWitness)

@@ -182,7 +182,7 @@ func (s *Service) fetchAskingVoters(ctx context.Context, leader string, req requ
 			}
 		})
 	}
-	resp, err := s.callUnconfirmed(ctx, leader, req)
+	resp, err := unconfirmedMethod.Call(ctx, s.deps.Endpoint, leader, req)
 	if err == nil && (resp.term != term || !slices.Equal(resp.voters, v.voters)) {
 		s.voters.update(func(next *voterState) { next.term, next.voters = resp.term, resp.voters })
 		return grant{}, false

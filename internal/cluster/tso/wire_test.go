@@ -11,10 +11,6 @@ import (
 
 // Nodes of different versions exchange these bytes.
 func TestWireFormat(t *testing.T) {
-	rpctest.GoldenUnframed(t, timestampsRequestV8{count: 300, voter: rpc.Raw("ab")}, "ac02 6162")
-	rpctest.Golden(t, timestampsResponseV8{first: 300}, "ac02")
-	rpctest.GoldenUnframed(t, timestampsResponseV8{first: 300, term: 2}, "ac02 02")
-	rpctest.GoldenUnframed(t, unconfirmedResponseV8{first: 300, term: 2, voters: []string{"a", "b"}}, "ac02 02 0161 0162")
 	notice := guard.Notice{Announcements: []guard.Announcement{{Cell: 7, Offset: 3}}, Everything: true, Asked: []op.Cell{8, 9}}
 	rpctest.GoldenUnframed(t, timestampsRequest{request{300, notice}, rpc.Raw("ab")}, "ac02 01 07 03 01 02 08 09 6162")
 	rpctest.Golden(t, grant{300, 2, []op.Timestamp{4, 5}}, "ac02 02 02 04 05")

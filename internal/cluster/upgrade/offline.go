@@ -22,24 +22,23 @@ import (
 //
 //   - Every member has responded as this build.
 //   - A member that runs this build has opened its replicas, which proves the same.
-//   - A member that runs one of oldestReleases has reached op.Oldest. The cluster was then finalized
+//   - A member that runs oldestRelease has reached op.Oldest. The cluster was then finalized
 //     while this node was down.
 //
 // The node then pins its directory, and marks its entries with op.Oldest from the start. Only old
 // entries are applied by older rules. A member that is rolled back before it has pinned its own
-// directory either runs one of oldestReleases, which can apply the new entries, or receives none of
+// directory either runs oldestRelease, which can apply the new entries, or receives none of
 // them, because the transport refuses it.
 
 // refusal returns membership.ErrOldCluster for a node that runs an older release.
 func refusal(node, release string) error {
 	return fmt.Errorf("%w: node %s runs release %s. Nothing was changed, so the old binary can start again. "+
 		"Stop all nodes and then start all on this build, or first bring the cluster to version %s with release %s and NODE FINALIZE",
-		membership.ErrOldCluster, node, release, op.Oldest, oldestReleases)
+		membership.ErrOldCluster, node, release, op.Oldest, oldestRelease)
 }
 
-// oldestReleases names the releases whose newest version is op.Oldest. The transport can neither tell them
-// apart, nor tell whether their cluster has reached that version.
-const oldestReleases = "1.7.0 or 1.8.0"
+// oldestRelease introduced op.Oldest. The transport cannot tell whether its cluster has reached that version.
+const oldestRelease = "1.9.0"
 
 // Late copy: it reads, and records the sender's address only if the sender still answers there.
 var rosterRPC = rpc.NewJSONMethod[rosterRequest, roster](rpc.UpgradeRoster)
@@ -53,8 +52,8 @@ type roster struct {
 	Node     string           // the node that responds
 	Revision uint64           // of the cluster state
 	Members  []placement.Node // empty if the node does not wait
-	// Oldest is the Config.Oldest of the node that responds. The oldestReleases serve at a lower
-	// version too, so their empty roster proves nothing.
+	// Oldest is the Config.Oldest of the node that responds. oldestRelease serves at a lower
+	// version too, so its empty roster proves nothing.
 	Oldest op.ClusterVersion
 }
 
@@ -197,7 +196,7 @@ func (s *Service) askMember(ctx context.Context, member placement.Node) (roster,
 	// The older release may have finalized while this node was down. It responds only if it has.
 	_, err = buildRPC.Call(ctx, s.deps.Endpoint, member.ID, buildRequest{Await: s.cfg.Oldest})
 	if err != nil && !errors.Is(err, raftgroup.ErrUnreachable) {
-		return r, refusal(member.Name, oldestReleases)
+		return r, refusal(member.Name, oldestRelease)
 	}
 	return roster{Node: r.Node}, err
 }

@@ -129,8 +129,8 @@ func TestOldClusterAtNewAddresses(t *testing.T) {
 	})
 }
 
-// rollingReleases is the name that a node gives to the older releases that its transport accepts.
-const rollingReleases = "1.7.0 or 1.8.0"
+// rollingRelease is the older release that a node's transport accepts.
+const rollingRelease = "1.9.0"
 
 // oldPeers makes the other nodes look like an older release.
 type oldPeers struct {
@@ -141,10 +141,10 @@ type oldPeers struct {
 func (n oldPeers) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	switch {
 	case addr == n.LocalAddr():
-	case n.release != rollingReleases:
+	case n.release != rollingRelease:
 		return nil, errors.Join(raftgroup.ErrUnreachable, transport.ErrOldRelease{Release: n.release})
 	case rpc.Kind(request[0]) == rpc.UpgradeRoster:
-		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null,"Oldest":6}`), nil
+		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null,"Oldest":7}`), nil
 	}
 	return n.Network.Call(ctx, addr, request)
 }
@@ -154,7 +154,7 @@ func (c *cluster) besideRelease(release string) {
 }
 
 func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
-	for _, release := range []string{"1.6.0", rollingReleases} {
+	for _, release := range []string{"1.6.0", rollingRelease} {
 		onOldCluster(t, func(t *testing.T, c *cluster) {
 			c.Stop(2)
 			c.besideRelease(release)
@@ -168,13 +168,13 @@ func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
 	}
 }
 
-// Release 1.8.0 finalized, and node 2 stopped before it learned of that.
+// Release 1.9.0 finalized, and node 2 stopped before it learned of that.
 func TestOldClusterThatOthersHaveLeft(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Stop(2)
 		c.setVersion(t, op.Oldest)
 		c.Version = op.Oldest
-		c.besideRelease(rollingReleases)
+		c.besideRelease(rollingRelease)
 		c.Open(2)
 		c.expectUpgraded(t, op.Oldest, 2)
 	})
@@ -184,8 +184,8 @@ func TestNewNodeDoesNotJoinAnOldCluster(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Open(3)
 		time.Sleep(30 * time.Second)
-		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 8") {
-			t.Errorf("beside release 1.8.0, Ready returned %v", err)
+		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 9") {
+			t.Errorf("beside release 1.9.0, Ready returned %v", err)
 		}
 		c.Stop(3)
 		c.besideRelease("1.6.0")

@@ -4,8 +4,7 @@ import "kahuna/raftgroup"
 
 // Kind is the number of an RPC method, and the first byte of its requests. Numbers up to
 // raftgroup.KindLast belong to Raft. Nodes of different versions exchange these numbers, so a
-// number is never changed or reused. Releases up to 1.1.0 used 0x20, 0x30, 0x54 and 0x83 to 0x85,
-// releases up to 1.4.0 used 0x55, and releases up to 1.5.0 used 0x53 and 0x80.
+// number is never changed or reused. These are retired: 0x20, 0x22, 0x30, 0x53 to 0x55, 0x57, 0x80 and 0x83 to 0x85.
 type Kind byte
 
 // All RPC methods. The package in parentheses declares the request and response types.
@@ -50,9 +49,6 @@ const (
 	NodeWorkload   Kind = 0x71 // Return the node's utilization and a sample of its transactions (nodestatus).
 	PauseBalancing Kind = 0x77 // Make the meta leader postpone the balancing of leaders (controller).
 
-	TimestampsV8            Kind = 0x22 // Timestamps without a notice (tso).
-	TimestampsUnconfirmedV8 Kind = 0x57 // TimestampsUnconfirmed without a notice (tso).
-
 	Timestamps            Kind = 0x5b // Allocate timestamps (tso).
 	TimestampsUnconfirmed Kind = 0x5c // Allocate timestamps whose term the caller confirms (tso).
 	ConfirmMetaTerm       Kind = 0x58 // Report whether the node knows no newer term of the meta group (tso).
@@ -95,7 +91,7 @@ const (
 // transport does not queue them behind data.
 func IsControl(kind byte) bool {
 	switch Kind(kind) {
-	case Timestamps, TimestampsUnconfirmed, TimestampsV8, TimestampsUnconfirmedV8, ConfirmMetaTerm, QueryWitness, SyncWitness,
+	case Timestamps, TimestampsUnconfirmed, ConfirmMetaTerm, QueryWitness, SyncWitness,
 		NodeStatus, GroupMembers, TransferLeader, Leaders, TxnStatus, WallClock, Ping, RelayControl:
 		return true
 	}

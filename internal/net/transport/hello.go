@@ -41,7 +41,7 @@ const (
 // cluster version (see version.go).
 const (
 	versionMajor = 1
-	versionMinor = 8
+	versionMinor = 9
 )
 
 const (

@@ -13,7 +13,7 @@ type ErrOldRelease struct{ Release string }
 func (e ErrOldRelease) Error() string { return "the node runs release " + e.Release }
 
 // oldReleases names those releases. The index is their minor protocol version.
-var oldReleases = []string{"1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0"}
+var oldReleases = []string{"1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0", "1.7.0 or 1.8.0"}
 
 // checkListener returns ErrOldRelease if a listener's build is too old for this build.
 func checkListener(v version) error {

@@ -39,7 +39,7 @@ func TestEachClusterVersionHasAMinorVersion(t *testing.T) {
 
 func TestNothingIsSentToOldReleases(t *testing.T) {
 	own := handshaker{identity: identity{"one", "a", "a:1"}, random: rand.Reader}
-	for minor, want := range []error{ErrOldRelease{"1.0.0"}, ErrOldRelease{"1.1.0"}, ErrOldRelease{"1.2.0"}, ErrOldRelease{"1.3.0"}, ErrOldRelease{"1.4.0"}, ErrOldRelease{"1.5.0"}, ErrOldRelease{"1.6.0"}, nil} {
+	for minor, want := range []error{ErrOldRelease{"1.0.0"}, ErrOldRelease{"1.1.0"}, ErrOldRelease{"1.2.0"}, ErrOldRelease{"1.3.0"}, ErrOldRelease{"1.4.0"}, ErrOldRelease{"1.5.0"}, ErrOldRelease{"1.6.0"}, ErrOldRelease{"1.7.0 or 1.8.0"}, nil} {
 		challenge := append([]byte{answerChallenge, versionMajor, 0, byte(minor), 0}, make([]byte, nonceBytes)...)
 		var answers bytes.Buffer
 		old := handshaker{identity: identity{"one", "old", "old:1"}}

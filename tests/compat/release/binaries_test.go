@@ -11,11 +11,8 @@ import (
 	"kahuna/tests/framework"
 )
 
-// A rolling upgrade must work from these releases. Both support cluster version 8 at most.
-const (
-	previous      = "1.8.0"
-	oldestRolling = "1.7.0"
-)
+// previous is the release from which a rolling upgrade must work.
+const previous = "1.9.0"
 
 // commits has the commit of each release.
 var commits = map[string]string{"1.0.0": "94260ee", "1.1.0": "41ea5dae", "1.2.0": "f9fa369b", "1.3.0": "b44f5e9f", "1.4.0": "167c9401", "1.5.0": "58690a9a", "1.6.0": "0f3db014", "1.7.0": "13ba4031", "1.8.0": "fc2b3c67", "1.9.0": "388f6f4b"}

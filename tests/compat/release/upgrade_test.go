@@ -132,13 +132,7 @@ func (m *member) await(want string, args ...string) {
 // TestRollingUpgrade upgrades a cluster of a release under load, rolls one node back and upgrades it
 // again. It then finalizes.
 func TestRollingUpgrade(t *testing.T) {
-	for _, release := range []string{oldestRolling, previous} {
-		t.Run(release, func(t *testing.T) { testRollingUpgrade(t, release) })
-	}
-}
-
-func testRollingUpgrade(t *testing.T, release string) {
-	old, all := releasedBinary(t, release), newMembers(t, 4)
+	old, all := releasedBinary(t, previous), newMembers(t, 4)
 	nodes, late := all[:3], all[3]
 	nodes[0].run(old)
 	nodes[1].run(old)
@@ -181,10 +175,10 @@ func testRollingUpgrade(t *testing.T, release string) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:8", "INFO", "cluster")
+	nodes[1].await("cluster_version:9", "INFO", "cluster")
 	install(nodes[2], old)
-	nodes[0].await(release, "NODE", "INFO", "n2")
-	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+release, "NODE", "FINALIZE")
+	nodes[0].await(previous, "NODE", "INFO", "n2")
+	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+previous, "NODE", "FINALIZE")
 	install(nodes[2], binary)
 	finalize(t, nodes, late, old, progress)
 
@@ -204,7 +198,7 @@ func testRollingUpgrade(t *testing.T, release string) {
 func finalize(t *testing.T, nodes []*member, late *member, old string, progress func(*member)) {
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:9", "INFO", "cluster")
+		m.await("cluster_version:10", "INFO", "cluster")
 	}
 	progress(nodes[0])
 
@@ -216,7 +210,7 @@ func finalize(t *testing.T, nodes []*member, late *member, old string, progress 
 	nodes[1].run(binary)
 	progress(nodes[1])
 	await(t, func() error {
-		if want := "the cluster is at version 9"; !strings.Contains(late.log(), want) {
+		if want := "the cluster is at version 10"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
 		}
 		return nil

@@ -65,7 +65,7 @@ func (n *Nemesis) killCoordinators(p trap.Phase) (affected []int, hard bool, err
 func (n *Nemesis) isFinalized() bool {
 	for _, i := range n.Members() {
 		if info, err := n.Info(i, "cluster"); err == nil {
-			return info["cluster_version"] >= op.Newest.String()
+			return info["cluster_version"] == op.Newest.String()
 		}
 	}
 	return false

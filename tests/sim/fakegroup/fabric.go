@@ -60,21 +60,12 @@ func (f *Fabric) Cut(node string, off bool) {
 	}
 }
 
-// CutReplica isolates a node's replica of one group, and reconnects the previous one of that group.
-func (f *Fabric) CutReplica(id uint32, node string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.logs[id].cut = node
-	f.logs[id].change()
-}
-
 // Heal ends all cuts.
 func (f *Fabric) Heal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.cut)
 	for _, l := range f.logs {
-		l.cut = ""
 		l.change()
 	}
 }

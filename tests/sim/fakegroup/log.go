@@ -18,7 +18,6 @@ type log struct {
 	began    uint64   // index of the first entry of the current term
 	members  []raftgroup.Peer
 	replicas map[string]*replica // running replicas, by node
-	cut      string              // the node whose replica alone is isolated, or ""
 	changed  chan struct{}       // closed and replaced on every change
 }
 
@@ -50,7 +49,7 @@ func (l *log) member(node string) *raftgroup.Peer {
 	return nil
 }
 
-func (l *log) isCut(node string) bool { return l.f.cut[node] || l.cut != "" && l.cut == node }
+func (l *log) isCut(node string) bool { return l.f.cut[node] }
 
 // up returns a member's replica if it is running and reachable, or nil.
 func (l *log) up(node string) *replica {

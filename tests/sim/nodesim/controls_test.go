@@ -135,7 +135,7 @@ func TestRemovedFixesAreCaught(t *testing.T) {
 			"op.Result{}, fmt.Errorf(\"%w at %v\", partition.ErrNotLeader, until)", "TestLockChanges", "no request explains the grant"},
 		"commit does not check its holds": {"txn/commit/validate.go", "len(holds) == 0", "true", "TestAssertions", "outside the hold"},
 		"abandoned wait keeps its lock":   {"locks/barrier.go", "o.Since < barrier.TS", "false", "TestLockChanges", "has the lasting hold"},
-		"drain goes below three voters": {"internal/cluster/placement/drain.go", "v.s.Version < op.V9 ||", "v.s.Version <= op.V9 ||", "TestOperator$",
+		"drain goes below three voters": {"internal/cluster/placement/drain.go", "v.active < 2 {", "true {", "TestOperator$",
 			"the cluster has not served"},
 		"drained node is no last resort": {"internal/cluster/placement/drain.go", "works && v.alive < tolerantVoters", "works && false", "TestOperator$",
 			"the cluster has not served"},
@@ -174,7 +174,6 @@ var announcementSwitches = []replacement{
 		`},
 	{"internal/cluster/tso/oracle.go", "o.announced.RaiseFloor(l.highWater)", `if !guard.Removed("NewOracle") { o.announced.RaiseFloor(l.highWater) }`},
 	{"internal/cluster/tso/oracle.go", "Everything: true", `Everything: !guard.Removed("FastPath")`},
-	{"internal/cluster/tso/v8.go", "Everything: true", `Everything: !guard.Removed("V8")`},
 	{"internal/state/fsm/applier.go", "a.assertAnnounced(o)", "a.rewrites = nil"},
 }
 
@@ -211,7 +210,6 @@ func TestRemovedFixesOfGuardsAreCaught(t *testing.T) {
 		{"PrewriteSince", "TestGuards", "guards: "},
 		{"NewOracle", "TestGuards", "guards: "},
 		{"FastPath", "TestGuards", "guards: "},
-		{"V8", "TestGuardsAcrossFinalize", "guards: "},
 	} {
 		t.Run(row.removed, func(t *testing.T) {
 			var out []byte

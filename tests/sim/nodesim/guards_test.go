@@ -16,7 +16,6 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
-	"kahuna/raftgroup/simnet"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
@@ -27,14 +26,7 @@ var guardSeeds = flag.Int("guard-seeds", 4, "number of seeds of TestGuards and o
 // nodes fail, the oracle moves and partitions change.
 func TestGuards(t *testing.T) {
 	eachSeed(t, *guardSeeds, func(t *testing.T, seed uint64) {
-		simulateGuards(t, seed, op.Newest, (*guardRun).outlastOracle, (*guardRun).injectFaults, (*guardRun).outlastFastPath)
-	})
-}
-
-// The same holds while the cluster rises from version 8, which has no guards.
-func TestGuardsAcrossFinalize(t *testing.T) {
-	eachSeed(t, *guardSeeds, func(t *testing.T, seed uint64) {
-		simulateGuards(t, seed, op.V8, (*guardRun).finalize)
+		simulateGuards(t, seed, (*guardRun).outlastOracle, (*guardRun).injectFaults, (*guardRun).outlastFastPath)
 	})
 }
 
@@ -48,11 +40,11 @@ type guardRun struct {
 }
 
 // simulateGuards runs the phases under the workload, and then the checker. Every fourth seed runs over Raft.
-func simulateGuards(t *testing.T, seed uint64, version op.ClusterVersion, phases ...func(*guardRun) error) {
+func simulateGuards(t *testing.T, seed uint64, phases ...func(*guardRun) error) {
 	longtest.SkipIfShort(t)
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		options := worldOptions{sessions: true, version: version}
+		options := worldOptions{sessions: true, version: op.Newest}
 		if seed%4 != 0 {
 			options.groups = &fakegroup.Options{}
 		}
@@ -150,50 +142,6 @@ func (r *guardRun) outlastFastPath() error {
 		return err
 	}
 	return r.guards.Outlast(r.client, merge, func() error { return r.repartition(3) })
-}
-
-// finalize raises the cluster version while messages are late, so that the nodes hear of it at different times.
-func (r *guardRun) finalize() error {
-	r.sleep(500, 500)
-	if passed := r.counts()["guards passed"]; passed > 0 {
-		return fmt.Errorf("%d guards have passed at cluster version 8", passed)
-	}
-	if r.fabric != nil {
-		if err := r.finalizeWithoutNode(); err != nil {
-			return err
-		}
-	}
-	r.setFaults(simnet.Faults{Duplicate: 0.1, DelayMax: 20 * time.Millisecond})
-	r.Finalize()
-	r.healNetwork()
-	return r.inject(r.draw(processFault, leaderFault)[0])
-}
-
-// finalizeWithoutNode hides the new version from one node, and lets it lead a partition that has reached that version. The
-// node then changes locks and leases with requests of version 8, while the other nodes use guards. It needs fake groups.
-func (r *guardRun) finalizeWithoutNode() error {
-	oracle := r.Leader(fsm.Meta)
-	if oracle < 0 {
-		return errors.New("the meta group has no leader")
-	}
-	unaware, id := r.others(oracle)[0], r.ranges()[0].ID
-	for _, p := range r.ranges() {
-		if err := r.moveLeader(p.ID, func() int { return oracle }); err != nil {
-			return err
-		}
-	}
-	r.fabric.CutReplica(fsm.Meta, r.ids[unaware])
-	if err := await(recoverMax, func() error { return r.Nodes[oracle].Operator().Finalize(context.Background()) }); err != nil {
-		return err
-	}
-	time.Sleep(200 * time.Millisecond)
-	err := r.moveLeader(id, func() int { return unaware })
-	time.Sleep(2 * time.Second)
-	if r.Nodes[unaware].Router().State().Version == op.V8 {
-		r.load.Count("leaders unaware of version 9", 1)
-	}
-	r.fabric.Heal()
-	return err
 }
 
 // moveLeader transfers the leadership of a partition until it is at the node that to has returned.

@@ -30,7 +30,7 @@ type oracleNetwork struct {
 
 func (n oracleNetwork) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
 	switch kind := rpc.Kind(request[0]); {
-	case !slices.Contains([]rpc.Kind{rpc.Timestamps, rpc.TimestampsUnconfirmed, rpc.TimestampsV8, rpc.TimestampsUnconfirmedV8}, kind):
+	case !slices.Contains([]rpc.Kind{rpc.Timestamps, rpc.TimestampsUnconfirmed}, kind):
 	case n.w.oracle.down.Load():
 		n.w.load.Count("timestamp requests failed", 1)
 		return nil, simnet.ErrReset

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"kahuna/internal/cluster/placement"
-	"kahuna/internal/op"
 )
 
 func TestDrainWarning(t *testing.T) {
@@ -63,7 +62,6 @@ func TestDrainWithoutASpareNode(t *testing.T) {
 		{"leading", func(v *view) { v.groups[1].Leader = "n3" }, "up, draining", "healthy", "draining node n3 (1 group left)"},
 		{"needed", func(v *view) { v.stop("n2") }, "up, draining", "degraded", "nodes down: n2; draining node n3 (3 groups left)"},
 		{"leaving", func(v *view) { v.state.Nodes[2].Status = placement.Leaving }, "up, leaving", "healthy", "removing node n3 (3 groups left)"},
-		{"before version 9", func(v *view) { v.state.Version = op.V8 }, "up, draining", "healthy", "draining node n3"},
 		{"beside a spare node", func(v *view) { v.addNode("n4", true) }, "up, draining", "healthy", "draining node n3"},
 		{"beside a dead node", func(v *view) { v.addNode("n4", false); v.dead = map[string]bool{"n4": true} }, "up, drained", "degraded", "down: n4"},
 	} {

@@ -16,7 +16,7 @@ import (
 // Late copy: it only reads.
 var workloadRPC = rpc.NewMethod[workloadRequest, placement.Workload](rpc.NodeWorkload)
 
-// workloadRequest has a field that receivers ignore, because releases 1.7.0 and 1.8.0 send it.
+// workloadRequest has a field that receivers ignore, because release 1.9.0 sends it.
 type workloadRequest struct {
 	withPressure bool `codec:"omitempty"`
 }
