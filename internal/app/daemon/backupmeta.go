@@ -22,7 +22,7 @@ const backupSettingsKey = "backup-settings"
 
 // backupMeta selects what backups and recovery carry from the meta store: the users and the settings.
 func backupMeta(list func(prefix string) ([]archive.MetaEntry, error)) (entries []archive.MetaEntry, _ error) {
-	for _, prefix := range []string{auth.KeyPrefix, auth.LimitsPrefix} {
+	for _, prefix := range []string{auth.KeyPrefix, auth.LimitsPrefix, auth.ReplacedPrefix} {
 		some, err := list(prefix)
 		if err != nil {
 			return nil, err

@@ -2,11 +2,13 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"sync/atomic"
 	"time"
 
 	"kahuna/commands"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/redis/auth"
 	"kahuna/internal/state/fsm"
@@ -42,14 +44,21 @@ func (c *catchUp) wait() {
 	}
 }
 
+func (c *catchUp) isDone() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // mayAdmit reports whether the node may admit clients.
 func (k *kahunaNode) mayAdmit() bool {
-	select {
-	case <-k.catchUp.done:
+	if k.catchUp.isDone() {
 		return k.knowsCluster()
-	default:
-		return !time.Now().Before(k.catchUp.waitEnd) && k.node.Router().KnownLeader(fsm.Meta) == "" && k.knowsCluster()
 	}
+	return !time.Now().Before(k.catchUp.waitEnd) && k.node.Router().KnownLeader(fsm.Meta) == "" && k.knowsCluster()
 }
 
 // startCatchUp catches up in the background. It then disconnects the clients that were admitted under
@@ -59,10 +68,8 @@ func (k *kahunaNode) startCatchUp(h *commands.Handler) {
 	users, _ := k.node.Meta().Local(auth.KeyPrefix) // An error counts as a change.
 	events := k.settings.Get(eventsSetting)
 	k.background(func(ctx context.Context) {
-		for !k.node.Meta().HasState() || k.settings.CatchUp(ctx) != nil {
-			if !clock.Pause(ctx, catchUpPause) {
-				return
-			}
+		if !k.awaitCatchUp(ctx) {
+			return
 		}
 		current, _ := k.node.Meta().Local(auth.KeyPrefix)
 		h.ConfirmUsers(!reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil)
@@ -71,4 +78,22 @@ func (k *kahunaNode) startCatchUp(h *commands.Handler) {
 		}
 		close(k.catchUp.done)
 	})
+}
+
+// awaitCatchUp repeats the attempt to catch up. It returns false if ctx ends or the node must stop.
+func (k *kahunaNode) awaitCatchUp(ctx context.Context) bool {
+	for {
+		if k.node.Meta().HasState() {
+			switch err := k.settings.CatchUp(ctx); {
+			case err == nil:
+				return true
+			case errors.Is(err, auth.ErrSetting):
+				k.fail(exit.With(exit.Config, err))
+				return false
+			}
+		}
+		if !clock.Pause(ctx, catchUpPause) {
+			return false
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/rs/zerolog"
@@ -18,23 +19,41 @@ import (
 	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
+	"kahuna/internal/op"
 )
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
-func openNetwork(cfg *config.Config, ports *ports, identity *membership.Identity, clusterVersion func() int, log zerolog.Logger) (*transport.Network, error) {
-	c, err := peerConfig(cfg, ports.peer.Addr(), log)
+func (k *kahunaNode) openNetwork(ports *ports, identity *membership.Identity) error {
+	c, err := peerConfig(k.cfg, ports.peer.Addr(), k.log)
 	if err != nil {
-		return nil, exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
+		return exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
-	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, log
-	c.NodeID, c.ClusterID, c.ClusterVersion = identity.Node(), identity.Cluster, clusterVersion
-	network, err := transport.New(c)
+	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, k.log
+	c.NodeID, c.ClusterID, c.Keys, c.IsMember = identity.Node(), identity.Cluster, k.peerKeys(identity), k.hasMemberAt
+	c.OnForeign = func(addr string, claims bool) { k.noteForeign(identity, addr, claims) }
+	c.ClusterVersion = func() int {
+		if n := k.opened.Load(); n != nil && n.Router().Routes().Version > 0 {
+			return max(n.Router().Version().Get(), op.Oldest).Number()
+		}
+		// The network serves before the node has read its cluster version. Until then, the pin is an upper bound.
+		return max(identity.Pinned(), op.Oldest).Number()
+	}
+	k.network, err = transport.New(c)
 	if err != nil {
-		return nil, exit.With(exit.Config, err)
+		return exit.With(exit.Config, err)
 	}
-	return network, nil
+	return nil
+}
+
+// hasMemberAt implements transport.Config.IsMember.
+func (k *kahunaNode) hasMemberAt(addr string) bool {
+	n := k.opened.Load()
+	return n != nil && slices.ContainsFunc(n.Router().State().Nodes, func(member placement.Node) bool {
+		return member.PeerAddr == addr && member.Status != placement.Left
+	})
 }
 
 // peerConfig checks and returns the address and the credentials of a node that listens on addr.

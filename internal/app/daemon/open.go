@@ -37,7 +37,6 @@ import (
 	"kahuna/internal/cluster/sentinel"
 	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -52,24 +51,31 @@ import (
 
 // openNode constructs the node, the transaction coordinator, the command handler and the client
 // server, and connects them.
-func openNode(cfg *config.Config, ports *ports, pool *memory.Pool, log Logger) (*kahunaNode, error) {
+func openNode(ctx context.Context, cfg *config.Config, ports *ports, pool *memory.Pool, log Logger) (*kahunaNode, error) {
 	k := &kahunaNode{cfg: cfg, log: log.Logger, logBuffer: log.buffer, memory: pool, failed: make(chan error, 1)}
 	k.gate = cpugate.New(runtime.GOMAXPROCS(0))
 	k.audit = audit.New(log.Sample(nil)) // The log level does not apply to the audit log.
+	k.password.Store(new(cfg.RequirePass))
 	identity, err := membership.OpenIdentity(cfg.DataDir, randomID)
 	if err != nil {
+		return nil, err
+	}
+	if err := prepareForClaims(cfg, identity); err != nil {
 		return nil, err
 	}
 	plan, err := backupPlan(cfg, identity.Node())
 	if err != nil {
 		return nil, exit.With(exit.Config, err)
 	}
-	if err := k.openCluster(cfg, ports, identity, log.Logger); err != nil {
+	if err := k.openCluster(ctx, ports, identity); err != nil {
 		return nil, err
 	}
 	k.startServices(ports, plan, log.level)
 	if cfg.ClusterSecretFile != "" && cfg.PeerTLSCertFile == "" {
 		k.background(k.health.WatchSecrets)
+	}
+	if !authenticatesPeers(cfg) {
+		k.background(k.recordProtection)
 	}
 	return k, nil
 }
@@ -120,26 +126,19 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 }
 
 // openCluster opens the peer network and the cluster member.
-func (k *kahunaNode) openCluster(cfg *config.Config, ports *ports, identity *membership.Identity, log zerolog.Logger) (err error) {
-	// The network serves before the node has read its cluster version. Until then, the pin is an
-	// upper bound.
-	var version atomic.Pointer[clusterversion.Tracker]
-	clusterVersion := func() int {
-		if v := version.Load(); v != nil {
-			return max(v.Get(), op.Oldest).Number()
-		}
-		return max(identity.Pinned(), op.Oldest).Number()
-	}
-	k.network, err = openNetwork(cfg, ports, identity, clusterVersion, log)
-	if err != nil {
+func (k *kahunaNode) openCluster(ctx context.Context, ports *ports, identity *membership.Identity) error {
+	if err := k.openNetwork(ports, identity); err != nil {
 		return err
 	}
-	n, err := node.Open(clusterConfig(cfg, ports, identity, k, log))
+	if err := k.awaitClaims(ctx, identity); err != nil {
+		return errors.Join(err, k.network.Close())
+	}
+	n, err := node.Open(clusterConfig(k.cfg, ports, identity, k, k.log))
 	if err != nil {
 		return errors.Join(err, k.network.Close())
 	}
 	k.node = n
-	version.Store(n.Router().Version())
+	k.opened.Store(n)
 	// Opening reads whole log segments and tables, and Go would keep that memory for minutes.
 	debug.FreeOSMemory()
 	return nil
@@ -263,6 +262,11 @@ type kahunaNode struct {
 	memory  *memory.Pool // nil without a budget
 
 	logBuffer *logbuffer.Writer // nil in a simulation
+
+	// The network serves before the other fields are set, so its callbacks use these.
+	opened   atomic.Pointer[node.Node] // node, once it is open
+	password atomic.Pointer[string]    // requirepass, as it was last loaded
+	claimed  sync.Once                 // see noteForeign
 
 	// replicasCaughtUp is set once Ready has seen all replicas caught up.
 	replicasCaughtUp atomic.Bool

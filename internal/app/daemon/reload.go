@@ -106,10 +106,14 @@ func isBackupSetting(key string) bool { return strings.HasPrefix(key, "backup-")
 func (r *reloader) set(key, value string, cfg *config.Config) (live bool, err error) {
 	handler := r.handler.Load()
 	switch {
-	case key == settings.Password && value == "":
-		return false, nil // A template that lost the line must not open a running node.
+	case (key == settings.Password || key == backupKeySetting) && value == "":
+		return false, nil // A template that lost the line must not open a running node or its backups.
 	case key == settings.Password:
+		if err := handler.Auth().CheckReplaced(value); err != nil {
+			return false, err
+		}
 		handler.Auth().Configure(value)
+		r.password.Store(&value)
 	case key == eventsSetting || key == retentionSetting || key == replicationSetting:
 		// apply declares them to the cluster.
 	case key == secretSetting || key == alternateSecretSetting:
@@ -137,7 +141,9 @@ func (r *reloader) setBackups(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	r.backups.SetEncryptionKey(cfg.BackupEncryptionKey)
+	if cfg.BackupEncryptionKey != "" {
+		r.backups.SetEncryptionKey(cfg.BackupEncryptionKey)
+	}
 	r.backups.SetPlan(plan)
 	return nil
 }

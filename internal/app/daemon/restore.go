@@ -163,7 +163,7 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 	defer ports.close()
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
-	n, err := openNode(cfg, ports, pool, log)
+	n, err := openNode(ctx, cfg, ports, pool, log)
 	if err != nil {
 		return done, fmt.Errorf("cannot open the node: %w", err)
 	}

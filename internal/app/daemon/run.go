@@ -41,8 +41,8 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 	fitClients(cfg, openFileLimit(), log.Logger)
 	pool := newClientPool(cfg)
 	defer governMemory(cfg, pool, log.Logger)()
-	return run(ctx, cfg, log.Logger, func(_ context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
-		n, err := openNode(cfg, ports, pool, log)
+	return run(ctx, cfg, log.Logger, func(ctx context.Context, cfg *config.Config, ports *ports, _ zerolog.Logger) (runningNode, error) {
+		n, err := openNode(ctx, cfg, ports, pool, log)
 		if err != nil {
 			return nil, err
 		}

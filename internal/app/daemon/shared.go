@@ -190,7 +190,7 @@ func (k *kahunaNode) startSettings(h *commands.Handler) {
 	k.settings.Start(settings.Deps{
 		NodeID: n.Identity().Node(), Meta: n.Meta(), Settings: k.sharedSettings(h), Timeout: k.cfg.Router.Timeout, Logger: k.log,
 		Serving: n.Upgrading, Founding: n.Membership().Founding, Unreachable: n.Status().Unreachable, Leads: k.leads,
-		RequirePassword: h.Auth().RequirePassword, UsersPrefix: auth.KeyPrefix,
+		RequirePassword: h.Auth().RequirePassword, AdoptPassword: h.Auth().Adopt, UsersPrefix: auth.KeyPrefix,
 		LoadUsers: func() { _ = h.Auth().Load() }, // Follow reports the errors.
 		PushCommit: func() {
 			if r := n.Replica(fsm.Meta); r != nil {

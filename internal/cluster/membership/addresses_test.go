@@ -21,7 +21,7 @@ func TestOldJoinResponseReplacesNoAddress(t *testing.T) {
 		id := c.Nodes[2].Identity().Node()
 		old := c.Nodes[0].Router().State().Clone()
 		old.Node(id).PeerAddr = "nowhere:1"
-		_ = membership.AcceptJoin(c.Nodes[0].Membership(), t.Context(), old.Encode()) // It always returns an error.
+		_ = membership.AcceptJoin(c.Nodes[0].Membership(), t.Context(), "", old.Encode()) // It always returns an error.
 		wantAddress(t, c, id, clustertest.Address(2))
 	})
 }

@@ -42,9 +42,9 @@ const (
 	// proberTTL is how long other nodes wait for a node that is not in their join list and has stopped
 	// probing.
 	proberTTL = 10 * time.Second
-	// memberDialWait is how long a new node gives members to connect to it. They poll their peers and
+	// MemberDialWait is how long a new node gives members to connect to it. They poll their peers and
 	// redial once a second.
-	memberDialWait = 2500 * time.Millisecond
+	MemberDialWait = 2500 * time.Millisecond
 )
 
 // round probes the other nodes once, and then joins or starts to create a cluster if it can. It
@@ -124,7 +124,7 @@ func (b *bootstrapper) checkUnlistedMembers() error {
 	if members := b.m.cfg.MemberCallers(); len(members) > 0 {
 		return fmt.Errorf("%s belongs to a cluster and has connected to this node; add it to join, or stop it to create a new cluster", members[0])
 	}
-	if b.m.cfg.Clock.Mono()-b.m.started < memberDialWait {
+	if b.m.cfg.Clock.Mono()-b.m.started < MemberDialWait {
 		return errors.New("waiting for connections from the members of an existing cluster")
 	}
 	return nil

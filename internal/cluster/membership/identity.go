@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -38,8 +39,13 @@ type identityFile struct {
 	// set once it has won that vote. Both are cleared when the cluster exists; see bootstrapper.
 	Candidates []peer `json:"candidates,omitempty"`
 	Creating   bool   `json:"creating,omitempty"`
-	// Sum is the CRC-32C of the other fields. With a corrupt ID the node would not be a member of
-	// its own groups.
+	// Founder is set if the node creates its cluster by itself, and not from the data of another one.
+	Founder bool `json:"founder,omitempty"`
+	// PeerKey is described in peerkey.go. Protected is set if the default user needed a password when the node last knew it.
+	PeerKey   string `json:"peer_key,omitempty"`
+	Protected bool   `json:"protected,omitempty"`
+	// Sum is the CRC-32C of the fields up to Creating, which are those that release 1.9.0 knows. With a corrupt ID the node
+	// would not be a member of its own groups.
 	Sum uint32 `json:"sum"`
 }
 
@@ -115,10 +121,43 @@ func (id *Identity) beginCreating(cluster string) error {
 	return id.change(func(f *identityFile) { f.Cluster, f.Creating = cluster, true })
 }
 
-// change applies fn and writes the result. The caller holds id.mu.
+// IsFounder reports whether the node has created its cluster by itself on an empty directory, or is about to.
+func (id *Identity) IsFounder() bool { return id.stored().Founder }
+
+// SetFounder durably records whether a node without a cluster will become a founder. It has no effect on a member.
+func (id *Identity) SetFounder(alone bool) error {
+	return id.update(func(f *identityFile) {
+		if f.Cluster == "" {
+			f.Founder = alone && !f.Joining
+		}
+	})
+}
+
+// PeerKey returns the key of the cluster's members, or "" if the node does not have it.
+func (id *Identity) PeerKey() string { return id.stored().PeerKey }
+
+// Protected returns the value of the last SetProtected.
+func (id *Identity) Protected() bool { return id.stored().Protected }
+
+// SetProtected durably records whether peers must prove a key. A restarted node needs that before it knows its users.
+func (id *Identity) SetProtected(protected bool) error {
+	return id.update(func(f *identityFile) { f.Protected = protected })
+}
+
+// update is change for a caller that does not hold id.mu.
+func (id *Identity) update(fn func(f *identityFile)) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.change(fn)
+}
+
+// change applies fn and writes the result if it differs. The caller holds id.mu.
 func (id *Identity) change(fn func(f *identityFile)) error {
 	next := id.file
 	fn(&next)
+	if reflect.DeepEqual(next, id.file) {
+		return nil
+	}
 	if err := next.write(id.path); err != nil {
 		return err
 	}

@@ -32,6 +32,7 @@ func (m *Manager) join(ctx context.Context) {
 		if err == nil {
 			m.setUnready(nil)
 			m.awaitReplicas(ctx)
+			m.awaitPeerKey(ctx)
 			if !clock.Pause(ctx, joinWarnAfter) {
 				return
 			}
@@ -286,7 +287,7 @@ func (m *Manager) requestJoin(ctx context.Context, addrs []string) error {
 	for _, addr := range addrs {
 		resp, err := m.askToJoin(ctx, addr)
 		if err == nil {
-			return m.acceptJoin(ctx, resp)
+			return m.acceptJoin(ctx, addr, resp)
 		}
 		if isFatal(err) {
 			return err
@@ -353,9 +354,12 @@ func (m *Manager) AwaitsCluster() (bool, error) {
 
 // acceptJoin records the cluster's ID and addresses and opens the meta replica. It always returns
 // an error, because the join is complete only when the state arrives through the meta log.
-func (m *Manager) acceptJoin(ctx context.Context, state []byte) error {
+func (m *Manager) acceptJoin(ctx context.Context, from string, state []byte) error {
 	s, err := placement.Decode(state)
 	if err != nil {
+		return err
+	}
+	if err := m.fetchPeerKey(ctx, from, s.Version); err != nil {
 		return err
 	}
 	if err := m.setCluster(s); err != nil {

@@ -57,6 +57,8 @@ type Config struct {
 	Resolve func(ctx context.Context, addr string) ([][]string, error)
 	// MemberCallers, if set, returns the members of any cluster that are connected to this node.
 	MemberCallers func() []string
+	// UsesPeerKey means that the nodes have neither a cluster secret nor peer TLS; see peerkey.go.
+	UsesPeerKey bool
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
 
@@ -109,6 +111,7 @@ func New(cfg Config) *Manager {
 	joinRPC.Handle(cfg.Endpoint, m.handleJoin)
 	describeRPC.Handle(cfg.Endpoint, func(context.Context, rpc.Empty) (placement.Node, error) { return m.cfg.Self, nil })
 	leadersRPC.Handle(cfg.Endpoint, m.handleLeaders)
+	peerKeyRPC.Handle(cfg.Endpoint, m.handlePeerKey)
 	return m
 }
 

@@ -101,7 +101,7 @@ func (n *Node) buildMembership() {
 		},
 		JoinConfig: cfg.JoinConfig, RandomID: cfg.RandomID, VersionsBehind: cfg.VersionsBehind,
 		RequestTimeout: cfg.Router.Timeout, Clock: cfg.Clock, Logger: cfg.Logger, OnJoined: cfg.OnJoined,
-		Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers,
+		Resolve: cfg.Resolve, MemberCallers: cfg.MemberCallers, UsesPeerKey: cfg.UsesPeerKey,
 		Identity: cfg.Identity, Endpoint: n.endpoint, Router: n.router, Meta: n.meta, Status: n.status, Store: n.store,
 		MetaLog: n.log.Group(fsm.Meta), Replicas: &n.set, OnFatal: n.fatal,
 		OpenMeta:  func() error { return n.replicas.Open(fsm.Meta) },
@@ -141,7 +141,7 @@ func (n *Node) buildServices(ctx context.Context) {
 		Build: cfg.Build, Manual: cfg.ManualFinalize, Logger: cfg.Logger,
 	}, upgrade.Deps{
 		Endpoint: n.endpoint, Meta: n.meta, Version: n.router.Version(), Routes: n.router.Routes,
-		Pin: cfg.Identity.Pin, Pinned: cfg.Identity.Pinned,
+		Pin: cfg.Identity.Pin, Pinned: cfg.Identity.Pinned, Confirm: n.membership.Pin,
 		LeadsMeta: func() bool { return n.set.Leads(fsm.Meta) },
 	})
 	n.keyspace = keyspace.New(keyspace.Deps{Peers: n.peers(), Store: n.store, Replicas: n.set.All})

@@ -85,9 +85,10 @@ type Config struct {
 	// CPU and RoutingClients are described in nodestatus.Config.
 	CPU            func() (used, waited time.Duration, cores int)
 	RoutingClients func() bool
-	// Resolve and MemberCallers are described in membership.Config.
+	// Resolve, MemberCallers and UsesPeerKey are described in membership.Config.
 	Resolve       func(ctx context.Context, addr string) ([][]string, error)
 	MemberCallers func() []string
+	UsesPeerKey   bool
 
 	// Groups, if set, replaces Raft in simulations. It receives the node's ID and raftgroup.HostConfig.Piggyback.
 	Groups func(node string, piggyback raftgroup.Piggyback) partition.Groups

@@ -24,9 +24,23 @@ const (
 )
 
 // CatchUp waits until the users, and the settings without a Storage, are on this node at least as new as
-// the cluster's were at the call.
-func (s *Service) CatchUp(ctx context.Context) error {
-	return s.catchUp(ctx, s.deps.UsersPrefix, RecordKey)
+// the cluster's were at the call. It then calls Deps.AdoptPassword.
+func (s *Service) CatchUp(ctx context.Context) error { return s.adopt(ctx, s.configured()) }
+
+// adopt is CatchUp for a node with the configured values own.
+func (s *Service) adopt(ctx context.Context, own Values) error {
+	if err := s.catchUp(ctx, s.deps.UsersPrefix, RecordKey); err != nil {
+		return err
+	}
+	entry, _, err := s.deps.Meta.LocalGet(RecordKey)
+	if err != nil {
+		return err
+	}
+	r, err := decodeRecord(entry.Value)
+	if err != nil {
+		return err
+	}
+	return s.deps.AdoptPassword(ctx, r.isNewPassword(s.deps.NodeID, own[Password]), r.isNewcomer(s.deps.NodeID))
 }
 
 func (s *Service) catchUp(ctx context.Context, prefixes ...string) error {

@@ -25,8 +25,8 @@ type record struct {
 	Agreed Values `json:"agreed"`
 	// Set holds the values of Service.Set, for the settings without a Storage.
 	Set Values `json:"set"`
-	// Protected is set once a node declares a password. It is cleared when the last such node
-	// withdraws its password, but not when that node leaves.
+	// Protected is set once a node declares a password. It is never cleared, so that a
+	// lost setting opens no node. A stored default user takes precedence.
 	Protected bool `json:"protected,omitempty"`
 	// Exempt lists the nodes that were members before Protected was set, and have had no password
 	// since. They keep serving clients without one.
@@ -66,14 +66,14 @@ type declaration struct {
 // declare adds a declaration, drops those of removed nodes, and updates what follows from them. It
 // is idempotent.
 func (r *record) declare(d declaration, state *placement.State, settings []Setting) {
-	previous, known := r.Nodes[d.node]
+	_, known := r.Nodes[d.node]
 	d.founding = d.founding && !known
 	r.Nodes[d.node] = d.values
 	left := func(id string) bool { return state.Node(id) != nil && state.Node(id).Status == placement.Left }
 	maps.DeleteFunc(r.Nodes, func(id string, _ Values) bool { return left(id) })
 	r.Exempt = slices.DeleteFunc(r.Exempt, left)
 	members := state.Members()
-	r.updateProtection(d, previous[Password] != "", members)
+	r.updateProtection(d, members)
 	for i := range settings {
 		if !settings[i].Local {
 			r.updateAgreement(&settings[i], d, members)
@@ -81,16 +81,28 @@ func (r *record) declare(d declaration, state *placement.State, settings []Setti
 	}
 }
 
-func (r *record) updateProtection(d declaration, hadPassword bool, members []string) {
+func (r *record) updateProtection(d declaration, members []string) {
 	hasPassword := func(id string) bool { return r.Nodes[id][Password] != "" }
 	switch {
 	case hasPassword(d.node) && !r.Protected && !d.founding:
 		r.Protected, r.Exempt = true, slices.DeleteFunc(slices.Clone(members), hasPassword)
 	case hasPassword(d.node):
 		r.Protected, r.Exempt = true, slices.DeleteFunc(r.Exempt, hasPassword)
-	case hadPassword && !slices.ContainsFunc(members, hasPassword):
-		r.Protected, r.Exempt = false, nil
 	}
+}
+
+// isNewPassword reports whether a password differs from the one that a node has declared, or for a new node from those of all others.
+func (r *record) isNewPassword(node, password string) bool {
+	if previous, known := r.Nodes[node]; known {
+		return previous[Password] != password
+	}
+	return !slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(v Values) bool { return v[Password] == password })
+}
+
+// isNewcomer reports whether a node has yet to declare its settings to a cluster that has other nodes.
+func (r *record) isNewcomer(node string) bool {
+	_, known := r.Nodes[node]
+	return !known && len(r.Nodes) > 0
 }
 
 // requiresPassword reports whether a node may serve clients only if it has a password.

@@ -83,7 +83,7 @@ func TestPasswordIsRequired(t *testing.T) {
 		{"it joins before the founder declares", "+b +a a= b!=p", refused},
 		{"a node loses it", "+b b!=p +a a=p a=", refused},
 		{"the last node with one leaves", "+b b!=p +a a= -b a=", refused},
-		{"the last node withdraws it", "+b b!=p +a a=p a= b=", ""},
+		{"the last node withdraws it", "+a a!=p a=", refused},
 		{"a member gets one", "+a +b a!= b!= b=p", open},
 		{"a node joins with one", "+a a!= +b b=p", open},
 		{"an upgraded cluster", "+a +b b=p a=", open},
@@ -96,6 +96,27 @@ func TestPasswordIsRequired(t *testing.T) {
 		}
 		if locked := r.requiresPassword("a") && r.Nodes["a"][Password] == ""; locked != (c.want == refused) {
 			t.Errorf("%s: node a refuses clients: %v", c.name, locked)
+		}
+	}
+}
+
+func TestNewPassword(t *testing.T) {
+	for _, c := range []struct {
+		name, steps string
+		want        bool
+	}{
+		{"a restart", "+a a!=p", false},
+		{"a changed setting", "+a +b a!=q b=p", true},
+		{"an added setting", "+a a!=", true},
+		{"a new node with the settings of the others", "+b b!=p +a", false},
+		{"a new node with other settings", "+b b!=q +a", true},
+	} {
+		r, _ := play(t, Setting{Name: Password, Local: true}, c.steps)
+		if got := r.isNewcomer("a"); got != strings.HasPrefix(c.name, "a new node") {
+			t.Errorf("%s: the node is a newcomer: %v", c.name, got)
+		}
+		if r.isNewPassword("a", "p") != c.want {
+			t.Errorf("%s: the password is new: %v, want %v", c.name, !c.want, c.want)
 		}
 	}
 }

@@ -80,6 +80,9 @@ type Deps struct {
 	LoadUsers   func()
 	// RequirePassword is called with whether this node must have a password to serve clients.
 	RequirePassword func(required bool)
+	// AdoptPassword applies this node's password to the stored default user. isNew means that the password has not been
+	// declared, and newcomer that the node has only just joined.
+	AdoptPassword func(ctx context.Context, isNew, newcomer bool) error
 	// Timeout bounds the wait of Set for the other nodes.
 	Timeout time.Duration
 	Logger  zerolog.Logger
@@ -123,6 +126,12 @@ func (s *Service) Configure(own Values) {
 	_ = s.Refresh() // Run repeats it after the next change.
 }
 
+func (s *Service) configured() Values {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.own
+}
+
 // Run follows the local meta replica and keeps this node's declaration current until ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	var declaring sync.WaitGroup
@@ -163,14 +172,18 @@ func (s *Service) update(ctx context.Context, change func(*record)) error {
 	if err := s.deps.Serving(); err != nil {
 		return err
 	}
+	own := s.configured()
+	if own[Password] != "" { // Once it is declared, a password is no longer new.
+		if err := s.adopt(ctx, own); err != nil {
+			return err
+		}
+	}
 	err := s.deps.Meta.Change(ctx, RecordKey, func(value []byte) ([]byte, error) {
 		state, _, err := s.deps.Meta.State(ctx)
 		if err != nil {
 			return nil, err
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		r, err := s.withDeclaration(value, state)
+		r, err := s.withDeclaration(value, state, own)
 		if err != nil {
 			return nil, err
 		}
@@ -186,14 +199,14 @@ func (s *Service) update(ctx context.Context, change func(*record)) error {
 	return err
 }
 
-// withDeclaration decodes a record and adds this node's declaration. It requires s.mu.
-func (s *Service) withDeclaration(value []byte, state *placement.State) (record, error) {
+// withDeclaration decodes a record and adds this node's declaration.
+func (s *Service) withDeclaration(value []byte, state *placement.State, own Values) (record, error) {
 	if state == nil || state.Node(s.deps.NodeID) == nil {
 		return record{}, errNotMember
 	}
 	r, err := decodeRecord(value)
 	if err == nil {
-		r.declare(declaration{s.deps.NodeID, s.own, s.deps.Founding()}, state, s.deps.Settings)
+		r.declare(declaration{s.deps.NodeID, own, s.deps.Founding()}, state, s.deps.Settings)
 	}
 	return r, err
 }
@@ -240,7 +253,7 @@ func (s *Service) readLocal() (*placement.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.withDeclaration(entry.Value, state)
+	view, err := s.withDeclaration(entry.Value, state, s.own)
 	if err != nil {
 		return nil, err
 	}

@@ -44,12 +44,12 @@ func (s *Service) handleBuild(ctx context.Context, req buildRequest) (Build, err
 	}
 }
 
-func (s *Service) handlePin(_ context.Context, req pinRequest) (resp rpc.Empty, err error) {
+func (s *Service) handlePin(ctx context.Context, req pinRequest) (resp rpc.Empty, err error) {
 	switch {
 	case req.Version > op.Newest:
 		return resp, fmt.Errorf("its build supports only cluster version %s", op.Newest)
 	case req.Automatic && s.cfg.Manual:
 		return resp, errors.New("it has upgrade-finalize set to manual")
 	}
-	return resp, s.deps.Pin(req.Version)
+	return resp, s.deps.Confirm(ctx, req.Version)
 }

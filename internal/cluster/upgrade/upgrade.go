@@ -53,8 +53,10 @@ type Deps struct {
 	Meta     *meta.Store
 	Version  *clusterversion.Tracker
 	// Pin durably marks the data directory as requiring a build that supports the version.
-	Pin       func(op.ClusterVersion) error
-	Pinned    func() op.ClusterVersion
+	Pin    func(op.ClusterVersion) error
+	Pinned func() op.ClusterVersion
+	// Confirm is Pin for a finalization. It may need the meta group.
+	Confirm   func(context.Context, op.ClusterVersion) error
 	Routes    func() *router.Routes
 	LeadsMeta func() bool
 }

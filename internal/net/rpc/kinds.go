@@ -70,6 +70,7 @@ const (
 	BootstrapProbe Kind = 0xa8 // Report whether the node is empty (membership).
 	BootstrapVote  Kind = 0xa9 // Agree that the caller creates a cluster (membership).
 	DescribeNode   Kind = 0xaa // Return the node's current name, zone and addresses (membership).
+	PeerKey        Kind = 0xac // Return the key that members prove to each other (membership).
 
 	LeasesEnded Kind = 0x90 // End the lock waits of leases (lessor).
 

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -13,6 +12,8 @@ import (
 const (
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
+	// wrongPasswordPause is how long a refused connection still counts as unauthenticated, which limits the rate of guesses.
+	wrongPasswordPause = time.Second
 )
 
 // accept accepts connections until the listener is closed. It backs off after temporary errors,
@@ -108,14 +109,14 @@ func (n *Network) serve(raw net.Conn, host string) {
 
 // acceptHandshake sets the socket timeouts and performs the listener's side of the handshake.
 func (n *Network) acceptHandshake(raw net.Conn) (secured, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Limits.HandshakeTimeout)
-	defer cancel()
 	if err := setTimeouts(raw, n.cfg.Limits.UnackedTimeout); err != nil {
 		return secured{}, err
 	}
-	return n.secure(ctx, raw, tls.Server, func(s *secured) error {
-		h, err := n.handshaker().acceptHandshake(s.conn)
-		s.ident, s.purpose, s.version = h.ident, h.purpose, h.version
+	return n.secure(n.ctx, raw, tls.Server, func(s *secured) error {
+		err := n.handshaker().acceptHandshake(s)
+		if errors.Is(err, errWrongPassword) {
+			clock.Pause(n.ctx, wrongPasswordPause)
+		}
 		if err == nil && s.purpose == purposeStream {
 			err = setTimeouts(raw, n.cfg.Limits.StreamStallTimeout)
 		}
@@ -139,7 +140,7 @@ func (n *Network) caller(ident identity) *peer {
 
 // refuse counts a rejected connection and logs it at most once per minute and host.
 func (n *Network) refuse(host string, err error) {
-	if n.ctx.Err() != nil || errors.Is(err, errOwnConnection) {
+	if n.ctx.Err() != nil || errors.Is(err, errOwnConnection) || errors.Is(err, errStarting) {
 		return
 	}
 	n.refused.Add(1)

@@ -44,22 +44,32 @@ type secured struct {
 	ident   identity
 	purpose byte    // only on an incoming connection
 	version version // the dialer's; only on an incoming connection
+	// weakness, if not nil, is why the connection must end at strictVersion.
+	weakness error
 }
 
-// secureDialed performs the handshake on an outgoing connection. It fails when raw is closed or
-// after HandshakeTimeout. It does not close raw.
-func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, secret []byte, purpose byte) (secured, error) {
+// tlsSide is tls.Client or tls.Server.
+type tlsSide func(net.Conn, *tls.Config) *tls.Conn
+
+// startTLS performs a TLS handshake, and makes conn the TLS connection.
+func (s *secured) startTLS(side tlsSide, settings *tls.Config) error {
+	conn := side(s.conn, settings)
+	s.conn, s.direct = conn, nil
+	return conn.Handshake()
+}
+
+// secureDialed performs the handshake on an outgoing connection.
+func (n *Network) secureDialed(ctx context.Context, raw net.Conn, addr string, h handshaker, purpose byte) (secured, error) {
 	client := func(c net.Conn, settings *tls.Config) *tls.Conn {
 		if settings.ServerName == "" {
 			_, settings.ServerName = splitPinned(addr)
 		}
 		return tls.Client(c, settings)
 	}
-	return n.secure(ctx, raw, client, func(s *secured) (err error) {
-		h := n.handshaker()
-		h.secret = secret
-		s.ident, err = h.dialHandshake(s.conn, purpose)
-		return tlsRefusal(err)
+	h.claims = n.cfg.IsMember(addr)
+	return n.secure(ctx, raw, client, func(s *secured) error {
+		s.ident.addr = addr
+		return tlsRefusal(h.dialHandshake(s, purpose))
 	})
 }
 
@@ -73,31 +83,27 @@ func tlsRefusal(err error) error {
 }
 
 // secure performs one side of the TLS handshake, if the cluster uses TLS, and then calls handshake. It
-// limits the size and the duration of both.
-func (n *Network) secure(
-	ctx context.Context, raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, handshake func(*secured) error,
-) (secured, error) {
+// limits the size and the duration of both, and closes raw if ctx ends meanwhile.
+func (n *Network) secure(ctx context.Context, raw net.Conn, side tlsSide, handshake func(*secured) error) (secured, error) {
 	if n.mode == modeOpen && !isLoopback(raw.RemoteAddr()) {
 		return secured{}, fmt.Errorf("%s is not loopback, and neither peer TLS nor a cluster secret is configured", raw.RemoteAddr())
 	}
 	if err := raw.SetDeadline(time.Now().Add(n.cfg.Limits.HandshakeTimeout)); err != nil {
 		return secured{}, err
 	}
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	metered := &meteredConn{Conn: socket.Wrap(raw), left: handshakeBytesMax}
 	s := secured{conn: metered, raw: raw}
+	s.direct, _ = metered.Conn.(*socket.Conn)
 	if n.mode == modeTLS {
 		settings, err := n.cfg.tlsConfig()
 		if err != nil {
 			return secured{}, err
 		}
 		metered.left = handshakeTLSBytesMax
-		conn := side(metered, settings)
-		if err := conn.HandshakeContext(ctx); err != nil {
+		if err := s.startTLS(side, settings); err != nil {
 			return secured{}, err
 		}
-		s.conn = conn
-	} else {
-		s.direct, _ = metered.Conn.(*socket.Conn)
 	}
 	if err := handshake(&s); err != nil {
 		return secured{}, err

@@ -84,10 +84,14 @@ func (p *pipes) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // node opens a node; the test closes it.
-func (p *pipes) node(t *testing.T, name string, h raftgroup.NetworkHandler) *Network {
+func (p *pipes) node(t *testing.T, name string, h raftgroup.NetworkHandler, change ...func(*Config)) *Network {
 	t.Helper()
 	l := &pipeListener{conns: make(chan net.Conn), gone: make(chan struct{})}
-	n, err := New(Config{Listener: l, Advertise: name, Dial: p.dial, NodeID: name, Secret: testSecret, Logger: zerolog.Nop()})
+	cfg := Config{Listener: l, Advertise: name, Dial: p.dial, NodeID: name, Secret: testSecret, Logger: zerolog.Nop()}
+	for _, f := range change {
+		f(&cfg)
+	}
+	n, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,8 +331,7 @@ func TestSilentReceiverOfAStream(t *testing.T) {
 			if err != nil {
 				return
 			}
-			s := handshaker{identity: identity{node: "mute"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-			_, _ = s.acceptHandshake(c)
+			_ = testHandshaker(identity{node: "mute"}).acceptHandshake(&secured{conn: c})
 			_, _ = io.Copy(io.Discard, c)
 		}()
 		began := time.Now()

@@ -106,6 +106,9 @@ func (l *clientConn) read() error {
 		if err != nil {
 			return err
 		}
+		if err := l.s.checkStrength(l.p.n.cfg.ClusterVersion); err != nil {
+			return err // The connection is older than the upgrade.
+		}
 		if f.kind != kindResponse || len(f.payload) < statusBytes {
 			return fmt.Errorf("%w: kind %d, %d bytes", errMalformed, f.kind, len(f.payload))
 		}

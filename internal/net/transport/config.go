@@ -33,6 +33,14 @@ type Config struct {
 	Secret []byte
 	// AlternateSecret, if not empty, is a second secret that peers may use during a rotation.
 	AlternateSecret []byte
+	// Keys is called for each connection if there is neither TLS nor a Secret. It returns the keys of which this node
+	// can prove knowledge, and whether its peers must prove one of them. Nil means none.
+	Keys func() (keys [][]byte, required bool)
+	// IsMember reports whether this node's cluster has a member at an address. Nil means never.
+	IsMember func(addr string) bool
+	// OnForeign, if not nil, is called after a handshake with an authenticated node of another cluster. claims
+	// means that the other node has dialed this one as one of its members. This node need not have a cluster then.
+	OnForeign func(addr string, claims bool)
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string
@@ -109,6 +117,15 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ClusterID == nil {
 		c.ClusterID = func() string { return "" }
+	}
+	if c.ClusterVersion == nil {
+		c.ClusterVersion = func() int { return 0 }
+	}
+	if c.IsMember == nil {
+		c.IsMember = func(string) bool { return false }
+	}
+	if c.OnForeign == nil {
+		c.OnForeign = func(string, bool) {}
 	}
 	if c.IsControl == nil {
 		c.IsControl = raftgroup.IsControl

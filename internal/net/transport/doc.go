@@ -11,22 +11,24 @@
 // connection starts with an 8-byte magic.
 //
 //	dialer    hello      major (2), minor (2), mode (1), purpose (1), nonce (32),
-//	                     cluster len8, node len8, address len8
-//	listener  challenge  1, major (2), minor (2), nonce (32)
-//	dialer    proof      32, proof (0 or 32)
+//	                     cluster len8, node len8, address len8, flags (1)
+//	listener  challenge  1, major (2), minor (2), nonce (32), flags (1)
+//	both      a TLS handshake, if the nodes exchange proofs
+//	dialer    proofs     32, up to four proofs (32 each)
 //	listener  welcome    2, cluster len8, node len8, proof (0 or 32)
 //
 // Instead of either of its messages the listener may send a refusal: 0, reason.
 //
-// A proof is an HMAC-SHA256, keyed with the cluster secret, of the sender's role, the hello, the
-// challenge and, for the listener, the rest of the welcome. It therefore covers both nonces,
-// cluster ids and node ids. The dialer authenticates first, so the listener reveals no identity to
-// an unauthenticated client. With TLS the handshake runs inside TLS, the certificates authenticate
-// both sides, and the proofs are empty.
+// With peer TLS the whole handshake runs inside TLS, the certificates authenticate both sides, and there are no proofs.
+// Otherwise the nodes exchange proofs if they have a cluster secret, or if either has a password (see Config.Keys).
 //
-// A secret alone is for trusted networks. Nothing is encrypted, and after the handshake only
-// checksums protect the bytes. An attacker who relays a handshake between two nodes can then
-// impersonate either.
+// A proof is an HMAC-SHA256, keyed with the secret or another key, of the sender's role, the hello, the challenge, keying
+// material exported from the TLS session and, for the listener, the rest of the welcome. The TLS certificate is a
+// throwaway one, so the proofs are what authenticates the session. The dialer authenticates first, so the listener
+// reveals no identity to an unauthenticated client.
+//
+// Release 1.9.0 sends no flags, starts no TLS after the challenge, and proves only a secret. Its connections are weak, and
+// so are those that lack the proof of a password. They end once the cluster has reached strictVersion.
 //
 // # Frames
 //

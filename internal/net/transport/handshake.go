@@ -1,9 +1,9 @@
 package transport
 
 import (
-	"crypto/hmac"
+	"cmp"
 	"crypto/rand"
-	"crypto/sha256"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,41 +17,75 @@ import (
 // handshaker holds the local node's side of a handshake.
 type handshaker struct {
 	identity
-	mode      mode
-	secret    []byte
-	alternate []byte    // a listener also accepts it, unless it is empty
-	random    io.Reader // for nonces
+	mode     mode
+	keys     [][]byte  // the secrets, or those of Config.Keys
+	password bool      // Config.Keys requires a proof
+	claims   bool      // the dialer expects a member
+	serves   bool      // the listener has a handler
+	random   io.Reader // for nonces
 
-	clusterVersion func() int // see Config.ClusterVersion
+	// See Config.
+	clusterVersion func() int
+	onForeign      func(addr string, claims bool)
 }
 
 func (n *Network) handshaker() handshaker {
-	current := n.secrets.Load()
-	return handshaker{
+	s := handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
-		mode:     n.mode, secret: current.own, alternate: current.alternate, random: rand.Reader, clusterVersion: n.cfg.ClusterVersion,
+		mode:     n.mode, serves: n.handler.Load() != nil, random: rand.Reader,
+		clusterVersion: n.cfg.ClusterVersion, onForeign: n.cfg.OnForeign,
+	}
+	if n.mode == modeSecret {
+		s.keys = *n.secrets.Load()
+	} else if n.mode == modeOpen && n.cfg.Keys != nil {
+		s.keys, s.password = n.cfg.Keys()
+	}
+	return s
+}
+
+func (s *handshaker) flags() (flags byte) {
+	if s.password {
+		flags |= flagPassword
+	}
+	if !s.claims {
+		flags |= flagNoClaim
+	}
+	return flags
+}
+
+// negotiate follows the challenge. It encrypts the connection if the nodes exchange proofs and the peer's build can, and
+// returns the transcript that the proofs cover. That includes both versions, so nobody can force a plain connection.
+func (s *handshaker) negotiate(c *secured, side tlsSide, peer version, peerFlags byte, transcript []byte) ([]byte, error) {
+	exchangesProofs := s.mode == modeSecret || s.password || peerFlags&flagPassword != 0
+	switch {
+	case exchangesProofs && peer.isStrict():
+		binding, err := c.encrypt(side)
+		return append(transcript, binding...), err
+	case s.mode == modeSecret:
+		c.weakness = errPlain
+	default:
+		s.keys = nil
+	}
+	return transcript, nil
+}
+
+// verify returns the key that the peer has proved, if any, and reports whether the handshake may continue without one.
+func (s *handshaker) verify(c *secured, role string, transcript, proofs []byte) (key []byte, ok bool) {
+	key = provenKey(role, transcript, proofs, s.keys)
+	if key == nil && s.password {
+		c.weakness = errWrongPassword
+		return nil, c.checkStrength(s.clusterVersion) == nil
+	}
+	return key, key != nil || s.mode != modeSecret
+}
+
+// noteForeign reports a peer of another cluster to Config.OnForeign, unless it has failed to prove the password.
+func (s *handshaker) noteForeign(c *secured, claims bool) {
+	differs := c.ident.cluster != "" && c.ident.cluster != s.cluster
+	if differs && (claims || s.cluster != "") && c.weakness != errWrongPassword {
+		s.onForeign(c.ident.addr, claims)
 	}
 }
-
-// prove returns the proof for a role, which covers everything exchanged so far.
-func (s handshaker) prove(role string, transcript []byte) []byte {
-	if s.mode != modeSecret {
-		return nil
-	}
-	mac := hmac.New(sha256.New, s.secret)
-	mac.Write(putString(nil, role))
-	mac.Write(transcript)
-	return mac.Sum(nil)
-}
-
-func (s handshaker) verifyProof(role string, transcript, proof []byte) bool {
-	return hmac.Equal(proof, s.prove(role, transcript))
-}
-
-const (
-	roleDialer   = "dialer"
-	roleListener = "listener"
-)
 
 // Reasons for a refusal that the dialer recognizes. Earlier releases send them too.
 const (
@@ -68,110 +102,135 @@ func IsForeign(err error) bool {
 // IsWrongSecret reports whether a call failed because the peer shares no cluster secret with this node.
 func IsWrongSecret(err error) bool { return errors.Is(err, ErrRefused{Reason: wrongSecret}) }
 
-// dialHandshake performs the dialer's side of the handshake and returns the listener's identity.
-func (s handshaker) dialHandshake(c io.ReadWriter, purpose byte) (identity, error) {
-	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, ident: s.identity}
+// dialHandshake performs the dialer's side of the handshake. c.ident must have the dialed address.
+func (s handshaker) dialHandshake(c *secured, purpose byte) error {
+	h := hello{version: version{versionMajor, versionMinor}, mode: s.mode, purpose: purpose, ident: s.identity, flags: s.flags()}
 	if _, err := io.ReadFull(s.random, h.nonce[:]); err != nil {
-		return identity{}, err
+		return err
 	}
 	transcript := h.encode()
-	if err := writeMessage(c, magic[:], transcript); err != nil {
-		return identity{}, err
+	if err := writeMessage(c.conn, magic[:], transcript); err != nil {
+		return err
 	}
-	challenge, err := readAnswer(c, answerChallenge)
+	challenge, err := readAnswer(c.conn, answerChallenge)
 	if errors.Is(err, errHandshake) {
-		return identity{}, errNotPeerPort
+		return errNotPeerPort
 	}
 	if err != nil {
-		return identity{}, err
-	}
-	transcript = append(transcript, challenge...)
-	if err := writeMessage(c, nil, s.proofMessage(roleDialer, transcript)); err != nil {
-		return identity{}, err
-	}
-	welcome, err := readAnswer(c, answerWelcome)
-	if err != nil {
-		return identity{}, err
-	}
-	listener, err := s.verifyWelcome(transcript, welcome)
-	if err != nil {
-		return listener, err
+		return err
 	}
 	d := codec.NewDecoder(challenge[1:])
-	return listener, checkListener(version{d.Fixed16(), d.Fixed16()})
+	listener := version{d.Fixed16(), d.Fixed16()}
+	d.Take(nonceBytes)
+	transcript, err = s.negotiate(c, tls.Client, listener, readFlags(d), append(transcript, challenge...))
+	if err != nil {
+		return err
+	}
+	// The first byte is there because a message must not be empty.
+	if err := writeMessage(c.conn, nil, append([]byte{proofBytes}, prove(roleDialer, transcript, s.keys...)...)); err != nil {
+		return err
+	}
+	welcome, err := readAnswer(c.conn, answerWelcome)
+	if err != nil {
+		return err
+	}
+	if err := s.verifyWelcome(c, transcript, welcome); err != nil {
+		return err
+	}
+	return cmp.Or(checkListener(listener), c.checkStrength(s.clusterVersion))
 }
 
 // verifyWelcome verifies the listener's last message.
-func (s handshaker) verifyWelcome(transcript, welcome []byte) (identity, error) {
+func (s handshaker) verifyWelcome(c *secured, transcript, welcome []byte) error {
 	d := codec.NewDecoder(welcome[1:])
-	ident := identity{cluster: readString(d), node: readString(d)}
+	c.ident.cluster, c.ident.node = readString(d), readString(d)
 	if d.Bad() {
-		return ident, errHandshake
+		return errHandshake
 	}
 	said := welcome[:len(welcome)-len(d.Rest())]
-	if !s.verifyProof(roleListener, slices.Concat(transcript, said), proofIn(d.Rest())) {
-		return ident, fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
+	switch _, ok := s.verify(c, roleListener, slices.Concat(transcript, said), d.Rest()); {
+	case !ok && s.password:
+		return errWrongPassword
+	case !ok:
+		return fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
 	}
-	if reason := s.mismatch(ident); reason != "" {
-		return ident, fmt.Errorf("%w: %s", errHandshake, reason)
+	s.noteForeign(c, false)
+	if reason := s.mismatch(c.ident); reason != "" {
+		return ErrRefused{Reason: reason}
 	}
-	return ident, nil
+	return nil
 }
-
-// proofMessage prefixes a proof with one byte, because a message must not be empty.
-func (s handshaker) proofMessage(role string, transcript []byte) []byte {
-	return append([]byte{proofBytes}, s.prove(role, transcript)...)
-}
-
-// proofIn returns the proof at the start of b. It is empty without a secret.
-func proofIn(b []byte) []byte { return b[:min(len(b), proofBytes)] }
 
 // acceptHandshake performs the listener's side of the handshake. It sends the reason for a
 // rejection, unless the input is malformed.
-func (s handshaker) acceptHandshake(c io.ReadWriter) (hello, error) {
-	h, transcript, err := readHello(c)
+func (s handshaker) acceptHandshake(c *secured) error {
+	h, transcript, err := readHello(c.conn)
 	if err != nil {
-		return h, err
+		return err
 	}
 	if reason := s.incompatibility(h); reason != "" {
-		return h, refuse(c, reason)
+		return refuse(c.conn, reason)
 	}
-	challenge := binary.LittleEndian.AppendUint16([]byte{answerChallenge}, versionMajor)
-	challenge = binary.LittleEndian.AppendUint16(challenge, versionMinor)
-	nonce := make([]byte, nonceBytes)
-	if _, err := io.ReadFull(s.random, nonce); err != nil {
-		return h, err
-	}
-	challenge = append(challenge, nonce...)
-	if err := writeMessage(c, nil, challenge); err != nil {
-		return h, err
-	}
-	proof, err := readMessage(c)
+	c.ident, c.purpose, c.version = h.ident, h.purpose, h.version
+	challenge, err := s.challenge(c.conn)
 	if err != nil {
-		return h, err
+		return err
 	}
-	transcript = append(transcript, challenge...)
-	if len(s.alternate) > 0 && !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
-		s.secret = s.alternate // The welcome must prove the secret that the dialer used.
+	transcript, err = s.negotiate(c, tls.Server, h.version, h.flags, append(transcript, challenge...))
+	if err != nil {
+		return err
 	}
-	if !s.verifyProof(roleDialer, transcript, proofIn(proof[1:])) {
-		return h, refuse(c, wrongSecret)
+	proofs, err := readMessage(c.conn)
+	if err != nil {
+		return err
 	}
-	if h.ident.node == s.node && h.ident.addr == s.addr {
-		return h, errors.Join(errOwnConnection, refuse(c, errOwnConnection.Error()))
+	key, ok := s.verify(c, roleDialer, transcript, proofs[1:])
+	switch {
+	case !ok && s.password:
+		return refuseWith(c.conn, errWrongPassword)
+	case !ok:
+		return refuse(c.conn, wrongSecret)
+	case h.ident.node == s.node && h.ident.addr == s.addr:
+		return refuseWith(c.conn, errOwnConnection)
 	}
-	if reason := s.mismatch(h.ident); reason != "" {
-		return h, refuse(c, reason)
+	s.noteForeign(c, h.flags&flagNoClaim == 0)
+	reason := s.mismatch(h.ident)
+	switch {
+	case strings.HasPrefix(reason, differentClusters) && h.version.isStrict():
+		// Unlike a refusal, the welcome proves to the dialer that there is another cluster.
+		return errors.Join(errors.New("refused: "+reason), s.welcome(c.conn, transcript, key))
+	case reason != "":
+		return refuse(c.conn, reason)
+	case !s.serves:
+		return refuseWith(c.conn, errStarting)
 	}
-	if err := checkDialer(h.version, h.ident, s.clusterVersion); err != nil {
-		return h, refuse(c, err.Error())
+	if err := cmp.Or(checkDialer(h.version, h.ident, s.clusterVersion), c.checkStrength(s.clusterVersion)); err != nil {
+		return refuseWith(c.conn, err)
 	}
-	return h, s.welcome(c, transcript)
+	return s.welcome(c.conn, transcript, key)
 }
 
-func (s handshaker) welcome(c io.Writer, transcript []byte) error {
+var errStarting = errors.New("the node is starting")
+
+// challenge sends the listener's first message and returns it.
+func (s handshaker) challenge(c io.Writer) ([]byte, error) {
+	nonce := make([]byte, nonceBytes)
+	if _, err := io.ReadFull(s.random, nonce); err != nil {
+		return nil, err
+	}
+	b := binary.LittleEndian.AppendUint16([]byte{answerChallenge}, versionMajor)
+	b = binary.LittleEndian.AppendUint16(b, versionMinor)
+	b = append(append(b, nonce...), s.flags()&flagPassword)
+	return b, writeMessage(c, nil, b)
+}
+
+// welcome sends the listener's last message, with a proof of the key that the dialer has used, if any.
+func (s handshaker) welcome(c io.Writer, transcript, key []byte) error {
 	said := putString(putString([]byte{answerWelcome}, s.cluster), s.node)
-	return writeMessage(c, nil, append(said, s.prove(roleListener, slices.Concat(transcript, said))...))
+	if key != nil {
+		said = append(said, prove(roleListener, slices.Concat(transcript, said), key)...)
+	}
+	return writeMessage(c, nil, said)
 }
 
 // incompatibility returns why a dialer is rejected before authentication, or the empty string.
@@ -237,9 +296,12 @@ func readAnswer(r io.Reader, want byte) ([]byte, error) {
 }
 
 // refuse sends a reason to the dialer and returns it as an error.
-func refuse(w io.Writer, reason string) error {
-	if err := writeMessage(w, nil, append([]byte{answerRefusal}, reason...)); err != nil {
-		return fmt.Errorf("refused: %s (sending the reason failed: %w)", reason, err)
+func refuse(w io.Writer, reason string) error { return refuseWith(w, errors.New(reason)) }
+
+// refuseWith is refuse for a reason that callers recognize.
+func refuseWith(w io.Writer, reason error) error {
+	if err := writeMessage(w, nil, append([]byte{answerRefusal}, reason.Error()...)); err != nil {
+		return fmt.Errorf("refused: %w (sending the reason failed: %w)", reason, err)
 	}
-	return fmt.Errorf("refused: %s", reason)
+	return fmt.Errorf("refused: %w", reason)
 }

@@ -68,7 +68,7 @@ func TestRefusalStatesReason(t *testing.T) {
 
 func TestOnlyAnotherClusterIsForeign(t *testing.T) {
 	b := node(t, "b", newHandler(), cluster("one"))
-	if err := refusal(t, b, cluster("two")); !IsForeign(err) || !strings.Contains(err.Error(), "(one and two)") {
+	if err := refusal(t, b, cluster("two")); !IsForeign(err) || !strings.Contains(err.Error(), "(two and one)") {
 		t.Errorf("another cluster: %v", err)
 	}
 	if err := refusal(t, b, cluster("one"), id("b")); IsForeign(err) {
@@ -233,21 +233,24 @@ func make40(kind byte) []byte {
 
 // A proof is invalid in another handshake, in the other role and for another cluster.
 func TestProofsAreBound(t *testing.T) {
-	s := handshaker{mode: modeSecret, secret: testSecret}
 	transcript := []byte("hello and challenge")
-	proof := s.prove(roleDialer, transcript)
-	if !s.verifyProof(roleDialer, transcript, proof) {
+	proof := prove(roleDialer, transcript, testSecret)
+	verifies := func(role string, transcript, proofs, key []byte) bool {
+		return provenKey(role, transcript, proofs, [][]byte{key}) != nil
+	}
+	if !verifies(roleDialer, transcript, proof, testSecret) {
 		t.Fatal("a right proof is refused")
 	}
 	plain := hmac.New(sha256.New, testSecret)
 	plain.Write(transcript)
 	for name, ok := range map[string]bool{
-		"role":       s.verifyProof(roleListener, transcript, proof),
-		"transcript": s.verifyProof(roleDialer, []byte("hello and challengf"), proof),
-		"short":      s.verifyProof(roleDialer, transcript, proof[:31]),
-		"empty":      s.verifyProof(roleDialer, transcript, nil),
-		"no role":    s.verifyProof(roleDialer, transcript, plain.Sum(nil)),
-		"secret":     handshaker{mode: modeSecret, secret: []byte("x")}.verifyProof(roleDialer, transcript, proof),
+		"role":       verifies(roleListener, transcript, proof, testSecret),
+		"transcript": verifies(roleDialer, []byte("hello and challengf"), proof, testSecret),
+		"short":      verifies(roleDialer, transcript, proof[:31], testSecret),
+		"empty":      verifies(roleDialer, transcript, nil, testSecret),
+		"no role":    verifies(roleDialer, transcript, plain.Sum(nil), testSecret),
+		"secret":     verifies(roleDialer, transcript, proof, []byte("x")),
+		"number":     verifies(roleDialer, transcript, append(make([]byte, proofsMax*proofBytes), proof...), testSecret),
 	} {
 		if ok {
 			t.Error(name, "does not matter")
@@ -255,12 +258,19 @@ func TestProofsAreBound(t *testing.T) {
 	}
 }
 
-// TestReplayIsRefused replays a real dialer's messages to a listener.
+// testHandshaker returns one side of a handshake of a node with the test's secret.
+func testHandshaker(ident identity) handshaker {
+	return handshaker{
+		identity: ident, mode: modeSecret, keys: [][]byte{testSecret}, serves: true, random: bytes.NewReader(make([]byte, 64)),
+		clusterVersion: func() int { return 0 }, onForeign: func(string, bool) {},
+	}
+}
+
+// TestReplayIsRefused replays the plain messages of the last release to a listener.
 func TestReplayIsRefused(t *testing.T) {
 	b := node(t, "b", newHandler())
 	first := &recorded{Conn: dialTo(t, b)}
-	s := handshaker{identity: identity{node: "raw"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-	if _, err := s.dialHandshake(first, purposeCalls); err != nil {
+	if err := dialAsLastRelease(first, "", testSecret); err != nil {
 		t.Fatal(err)
 	}
 	again := dialTo(t, b)
@@ -401,21 +411,27 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(slices.Concat([]byte{5, 0, answerRefusal}, []byte("none")))
 	f.Add(slices.Concat([]byte{37, 0}, make40(answerChallenge), []byte{4, 0, answerWelcome, 0, 1, 'x'}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := handshaker{identity: identity{"c", "me", "addr"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, nonceBytes))}
-		if _, err := s.acceptHandshake(half{bytes.NewReader(b), io.Discard}); err == nil {
+		s := testHandshaker(identity{"c", "me", "addr"})
+		if err := s.acceptHandshake(replaying(bytes.NewReader(b))); err == nil {
 			t.Fatal("an unauthenticated peer was accepted")
 		}
 		s.random = bytes.NewReader(make([]byte, nonceBytes))
-		if _, err := s.dialHandshake(half{bytes.NewReader(b), io.Discard}, purposeCalls); err == nil {
+		if err := s.dialHandshake(replaying(bytes.NewReader(b)), purposeCalls); err == nil {
 			t.Fatal("an unauthenticated listener was accepted")
 		}
 	})
 }
 
-type half struct {
-	io.Reader
-	io.Writer
+// replaying returns a connection that delivers the bytes of r and discards what is written.
+func replaying(r io.Reader) *secured { return &secured{conn: replayConn{r: r}} }
+
+type replayConn struct {
+	net.Conn
+	r io.Reader
 }
+
+func (c replayConn) Read(p []byte) (int, error)  { return c.r.Read(p) }
+func (c replayConn) Write(p []byte) (int, error) { return len(p), nil }
 
 func TestConnectionsAreLimited(t *testing.T) {
 	b := node(t, "b", newHandler(), func(c *Config) { c.Limits.ConnectionsMax = 1 })
@@ -432,19 +448,17 @@ func TestConnectionsAreLimited(t *testing.T) {
 // it.
 func TestDialerVerifiesListener(t *testing.T) {
 	for ident, reason := range map[identity]string{{cluster: "two", node: "b"}: "different clusters", {cluster: "one", node: "a"}: "same id"} {
-		l := handshaker{identity: identity{node: "any"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-		d := handshaker{identity: identity{cluster: "one", node: "a"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
+		l, d := testHandshaker(ident), testHandshaker(identity{cluster: "one", node: "a"})
 		transcript := []byte("hello and challenge")
-		l.identity = ident
 		welcome := new(bytes.Buffer)
-		if err := l.welcome(welcome, transcript); err != nil {
+		if err := l.welcome(welcome, transcript, testSecret); err != nil {
 			t.Fatal(err)
 		}
 		message, err := readMessage(welcome)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := d.verifyWelcome(transcript, message); err == nil || !strings.Contains(err.Error(), reason) {
+		if err := d.verifyWelcome(new(secured), transcript, message); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Fatal(err)
 		}
 	}

@@ -44,6 +44,12 @@ const (
 	versionMinor = 9
 )
 
+// The flags of a hello and of a challenge.
+const (
+	flagPassword byte = 1 << iota // the sender has a password and neither a secret nor TLS, so it asks for proofs
+	flagNoClaim                   // the dialer's cluster has no member at the dialed address
+)
+
 const (
 	nonceBytes   = 32
 	proofBytes   = 32
@@ -73,6 +79,7 @@ type hello struct {
 	purpose byte
 	nonce   [nonceBytes]byte
 	ident   identity
+	flags   byte
 }
 
 // identity identifies the node at one end of a connection.
@@ -83,7 +90,8 @@ func (h hello) encode() []byte {
 	b = binary.LittleEndian.AppendUint16(b, h.version.minor)
 	b = append(b, byte(h.mode), h.purpose)
 	b = append(b, h.nonce[:]...)
-	return putString(putString(putString(b, h.ident.cluster), h.ident.node), h.ident.addr)
+	b = putString(putString(putString(b, h.ident.cluster), h.ident.node), h.ident.addr)
+	return append(b, h.flags)
 }
 
 // decodeHello ignores trailing bytes, which a newer minor version may add. For another major
@@ -95,11 +103,20 @@ func decodeHello(b []byte) (hello, error) {
 		h.mode, h.purpose = mode(d.Byte()), d.Byte()
 		copy(h.nonce[:], d.Take(nonceBytes))
 		h.ident = identity{cluster: readString(d), node: readString(d), addr: readString(d)}
+		h.flags = readFlags(d)
 	}
 	if d.Bad() {
 		return h, errHandshake
 	}
 	return h, nil
+}
+
+// readFlags reads the flags of a message, which older builds omit.
+func readFlags(d *codec.Decoder) byte {
+	if !d.More() {
+		return 0
+	}
+	return d.Byte()
 }
 
 // readString reads a string that is prefixed with a one-byte length.

@@ -26,8 +26,8 @@ type Network struct {
 	tasks   *taskgroup.Stopper // all goroutines and outgoing streams
 	ctx     context.Context    // the context of tasks
 	handler atomic.Pointer[raftgroup.NetworkHandler]
-	secrets atomic.Pointer[secrets]
-	refused atomic.Uint64 // incoming connections that were rejected
+	secrets atomic.Pointer[[][]byte] // the secret, and the alternate one if there is one
+	refused atomic.Uint64            // incoming connections that were rejected
 	serving sync.Once
 	warned  throttle
 
@@ -45,7 +45,7 @@ type Network struct {
 
 var _ raftgroup.Network = (*Network)(nil)
 
-// New returns a Network. It accepts connections once Serve is called.
+// New returns a Network. It accepts connections once Listen or Serve is called.
 func New(cfg Config) (*Network, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("no peer listener given")
@@ -64,12 +64,15 @@ func New(cfg Config) (*Network, error) {
 	return n, nil
 }
 
-// secrets are the current values of Config.Secret and Config.AlternateSecret.
-type secrets struct{ own, alternate []byte }
-
 // SetSecrets replaces the secrets for new connections. It does not change how nodes authenticate, so
 // secret must not be empty if Config.Secret is not.
-func (n *Network) SetSecrets(secret, alternate []byte) { n.secrets.Store(&secrets{secret, alternate}) }
+func (n *Network) SetSecrets(secret, alternate []byte) {
+	secrets := [][]byte{secret}
+	if len(alternate) > 0 {
+		secrets = append(secrets, alternate)
+	}
+	n.secrets.Store(&secrets)
+}
 
 // CheckSecret opens and closes a new connection, and reports whether the peer has accepted one of this node's
 // secrets. It returns an error if the attempt has failed for another reason.
@@ -98,8 +101,12 @@ func (n *Network) LocalAddr() string { return n.cfg.Advertise }
 // Serve sets the handler and starts accepting connections. A later call replaces the handler.
 func (n *Network) Serve(h raftgroup.NetworkHandler) {
 	n.handler.Store(&h)
-	n.serving.Do(func() { n.tasks.Go(n.accept) })
+	n.Listen()
 }
+
+// Listen starts accepting connections. Until Serve is called, it refuses each at the end of its handshake, which
+// suffices for Config.OnForeign.
+func (n *Network) Listen() { n.serving.Do(func() { n.tasks.Go(n.accept) }) }
 
 // Close ends all connections, calls and streams and waits for all goroutines. Handlers and the Read
 // methods of stream bodies must return when their context ends, because Close cannot interrupt

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -406,11 +405,11 @@ func rawConn(t *testing.T, b *Network, purpose byte) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	s := handshaker{identity: identity{node: "raw", addr: "nowhere"}, mode: modeSecret, secret: testSecret, random: bytes.NewReader(make([]byte, 64))}
-	if _, err := s.dialHandshake(conn, purpose); err != nil {
+	s := &secured{conn: conn}
+	if err := testHandshaker(identity{node: "raw", addr: "nowhere"}).dialHandshake(s, purpose); err != nil {
 		t.Fatal(err)
 	}
-	return conn
+	return s.conn
 }
 
 func TestBytesBeingHandledAreLimited(t *testing.T) {

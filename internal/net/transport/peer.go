@@ -57,17 +57,18 @@ func refusesConnections(err error) bool {
 }
 
 // open dials the peer and performs the handshake. The caller must drop the connection when it is
-// done. If the peer rejects the secret, open tries the alternate one.
+// done. Release 1.9.0 reads only the first proof, so after a wrong secret open puts the alternate one first.
 func (p *peer) open(ctx context.Context, purpose byte, unacked time.Duration) (secured, error) {
-	current := p.n.secrets.Load()
-	s, err := p.openWith(ctx, current.own, purpose, unacked)
-	if len(current.alternate) > 0 && errors.Is(err, ErrRefused{Reason: wrongSecret}) {
-		return p.openWith(ctx, current.alternate, purpose, unacked)
+	h := p.n.handshaker()
+	s, err := p.openWith(ctx, h, purpose, unacked)
+	if len(h.keys) > 1 && IsWrongSecret(err) {
+		h.keys = h.keys[1:]
+		return p.openWith(ctx, h, purpose, unacked)
 	}
 	return s, err
 }
 
-func (p *peer) openWith(ctx context.Context, secret []byte, purpose byte, unacked time.Duration) (s secured, err error) {
+func (p *peer) openWith(ctx context.Context, h handshaker, purpose byte, unacked time.Duration) (s secured, err error) {
 	raw, err := p.dial(ctx)
 	if err != nil {
 		return s, unreachable(p.addr, err)
@@ -75,9 +76,8 @@ func (p *peer) openWith(ctx context.Context, secret []byte, purpose byte, unacke
 	if !p.n.track(raw) {
 		return s, ErrClosed
 	}
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	if err = setTimeouts(raw, unacked); err == nil {
-		s, err = p.n.secureDialed(ctx, raw, p.addr, secret, purpose)
+		s, err = p.n.secureDialed(ctx, raw, p.addr, h, purpose)
 	}
 	if err == nil {
 		err = ctx.Err()

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -65,7 +66,8 @@ func (s *serverConn) read() error {
 		if err != nil {
 			return err
 		}
-		if err := checkDialer(s.s.version, s.s.ident, s.n.cfg.ClusterVersion); err != nil {
+		version := s.n.cfg.ClusterVersion
+		if err := cmp.Or(checkDialer(s.s.version, s.s.ident, version), s.s.checkStrength(version)); err != nil {
 			return err // The connection is older than the upgrade.
 		}
 		switch {

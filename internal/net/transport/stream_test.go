@@ -3,12 +3,12 @@ package transport
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"testing"
 
@@ -198,7 +198,7 @@ func TestMalformedStreams(t *testing.T) {
 		if _, err := conn.Write(append(bytes.Clone(request), tail...)); err != nil {
 			t.Fatal(err)
 		}
-		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
+		if err := conn.(*tls.Conn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-received; !errors.Is(err, ErrStreamCut) || errors.Is(err, io.EOF) {

@@ -1,6 +1,9 @@
 package transport
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // A node that was removed while it was down and is started again after an upgrade cannot decode the
 // cluster state that records its removal. It would serve its clients indefinitely, with stale users
@@ -29,7 +32,7 @@ func (v version) clusterVersionMax() int { return int(v.minor) + 1 }
 // checkDialer returns an error if a dialer's build is too old for the cluster. A node that is about
 // to join passes, because the response to its join request explains the refusal.
 func checkDialer(v version, dialer identity, clusterVersion func() int) error {
-	if v.minor >= versionMinor || dialer.cluster == "" || clusterVersion == nil {
+	if v.minor >= versionMinor || dialer.cluster == "" {
 		return nil
 	}
 	if need := clusterVersion(); v.clusterVersionMax() < need {
@@ -37,4 +40,26 @@ func checkDialer(v version, dialer identity, clusterVersion func() int) error {
 			"upgrade it, or stop it if it is no longer a member", need, v.clusterVersionMax())
 	}
 	return nil
+}
+
+// strictVersion is the cluster version from which nodes with a secret encrypt all connections, and nodes with a password
+// demand a proof. Its builds are the first that can do either.
+const strictVersion = 10
+
+func (v version) isStrict() bool { return v.clusterVersionMax() >= strictVersion }
+
+// The values of secured.weakness.
+var (
+	errPlain = fmt.Errorf("the cluster is at version %d and encrypts its traffic, but a node runs an older build; "+
+		"upgrade it, or stop it if it is no longer a member", strictVersion)
+	errWrongPassword = errors.New("the nodes share no password; give the new node the password of the cluster's default user " +
+		"in requirepass or requirepass-file, or give all nodes a cluster-secret-file")
+)
+
+// checkStrength returns the weakness of a connection if the cluster no longer tolerates it.
+func (s *secured) checkStrength(clusterVersion func() int) error {
+	if s.weakness == nil || clusterVersion() < strictVersion {
+		return nil
+	}
+	return s.weakness
 }

@@ -1,11 +1,9 @@
 package transport
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/rand"
 	"errors"
-	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -43,14 +41,10 @@ func TestNothingIsSentToOldReleases(t *testing.T) {
 		challenge := append([]byte{answerChallenge, versionMajor, 0, byte(minor), 0}, make([]byte, nonceBytes)...)
 		var answers bytes.Buffer
 		old := handshaker{identity: identity{"one", "old", "old:1"}}
-		if err := errors.Join(writeMessage(&answers, nil, challenge), old.welcome(&answers, nil)); err != nil {
+		if err := errors.Join(writeMessage(&answers, nil, challenge), old.welcome(&answers, nil, nil)); err != nil {
 			t.Fatal(err)
 		}
-		conn := struct {
-			io.Reader
-			io.Writer
-		}{&answers, io.Discard}
-		if _, err := own.dialHandshake(conn, purposeCalls); !errors.Is(err, want) {
+		if err := own.dialHandshake(replaying(&answers), purposeCalls); !errors.Is(err, want) {
 			t.Errorf("the handshake with minor version %d returned %v, want %v", minor, err, want)
 		}
 	}
@@ -62,17 +56,8 @@ func TestOldMembersAreRefusedAfterTheUpgrade(t *testing.T) {
 	b := node(t, "b", newHandler(), secret(""), cluster("one"), func(c *Config) {
 		c.ClusterVersion = func() int { return int(clusterVersion.Load()) }
 	})
-	// call sends a request and waits for the response.
-	call := func(conn net.Conn, id uint64) error {
-		if _, err := conn.Write(appendFrame(nil, kindRequest, id, make([]byte, deadlineBytes), []byte(otherKind+"echo x"))); err != nil {
-			return err
-		}
-		r := frameReader{src: bufio.NewReader(conn), max: 1 << 10}
-		_, err := r.next(nil)
-		return err
-	}
 	early, err := dialAs(t, b, 1, "one")
-	if err = errors.Join(err, call(early, 1)); err != nil {
+	if err = errors.Join(err, rawCall(early)); err != nil {
 		t.Fatalf("before the upgrade: %v", err)
 	}
 
@@ -82,14 +67,14 @@ func TestOldMembersAreRefusedAfterTheUpgrade(t *testing.T) {
 	}
 
 	clusterVersion.Store(3)
-	if err := call(early, 2); err == nil {
+	if err := rawCall(early); err == nil {
 		t.Error("a connection from before the upgrade is still served")
 	}
 	if _, err := dialAs(t, b, 1, "one"); !errors.As(err, &refused) || !strings.Contains(refused.Reason, "supports only version 2") {
 		t.Errorf("the handshake of a former member returned %v", err)
 	}
 	joining, err := dialAs(t, b, 1, "")
-	if err = errors.Join(err, call(joining, 1)); err != nil {
+	if err = errors.Join(err, rawCall(joining)); err != nil {
 		t.Errorf("a node that is about to join: %v", err)
 	}
 	mustCall(t, node(t, "a", newHandler(), secret(""), cluster("one")), b.LocalAddr(), otherKind+"echo in", "in")

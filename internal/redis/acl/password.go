@@ -26,6 +26,23 @@ func HashPassword(password string) string {
 	return "#" + digest(sha256.Sum256([]byte(password))).String()
 }
 
+// Digest returns the digest of a password, as Digests has it.
+func Digest(password string) []byte {
+	d := sha256.Sum256([]byte(password))
+	return d[:]
+}
+
+// Digests returns the digests of u's passwords, the newest first.
+func (u *User) Digests() (all [][]byte) {
+	for _, d := range slices.Backward(u.passwords) {
+		all = append(all, d[:])
+	}
+	return all
+}
+
+// HasDigest reports whether u has a password with that digest, even if u is disabled.
+func (u *User) HasDigest(d []byte) bool { return slices.Contains(u.passwords, digest(d)) }
+
 // Authenticate reports whether password is valid for u. u is nil for an unknown user. The running
 // time depends only on the length of password and the number of u's passwords.
 func (u *User) Authenticate(password []byte) bool {

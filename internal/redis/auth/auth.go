@@ -45,7 +45,7 @@ type Options struct {
 	Store Store
 	// Secret fills a slice with unpredictable bytes. If it is nil, Deps.Rand is used.
 	Secret func([]byte)
-	// Password is the default user's password until that user is stored. Empty means none.
+	// Password is the default user's password until that user is stored; see Adopt. Empty means none.
 	Password string
 	// Protected enables protected mode; see Refusal.
 	Protected bool
@@ -195,12 +195,18 @@ func (s *Service) SetUser(ctx context.Context, name string, rules []string) erro
 		if err != nil {
 			return err
 		}
-		user, id, err := s.stored(name, entry, found)
+		before, id, err := s.stored(name, entry, found)
 		if err != nil {
 			return err
 		}
-		if user, err = user.Apply(rules); err != nil {
+		user, err := before.Apply(rules)
+		if err != nil {
 			return resp.Error("ERR " + err.Error())
+		}
+		if name == acl.Default {
+			if err := s.recordReplaced(ctx, before, user); err != nil {
+				return err
+			}
 		}
 		version, err := s.opts.Store.Put(ctx, KeyPrefix+name, encodeUser(id, user.Rules()), entry.Version)
 		switch {

@@ -22,6 +22,12 @@ func (s *Service) Configure(password string) {
 	s.installFallback()
 }
 
+func (s *Service) configured() string {
+	s.fallback.mu.Lock()
+	defer s.fallback.mu.Unlock()
+	return s.fallback.password
+}
+
 // RequirePassword sets whether the cluster requires a password for the default user. A node that has
 // none then admits no client.
 func (s *Service) RequirePassword(required bool) {
@@ -46,7 +52,7 @@ func (s *Service) installFallback() {
 }
 
 var errNoPassword = errors.New("this node serves no clients, because its cluster has a password and it has none; " +
-	"set requirepass or requirepass-file as on the other nodes")
+	"set requirepass or requirepass-file; to remove the password, then run CONFIG SET requirepass \"\"")
 
 // CheckPassword returns an error if this node lacks a password that its cluster requires.
 func (s *Service) CheckPassword() error {

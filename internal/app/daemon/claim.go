@@ -1,0 +1,98 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
+	"kahuna/internal/base/fs/fsync"
+	"kahuna/internal/cluster/membership"
+)
+
+// A node without join creates a cluster on an empty directory. If that directory is a mount point without its volume, the new
+// cluster grants the locks that the real one has granted. The real one keeps dialing its member, and so claims the address.
+// A founder that has never had another member then stops. So does one whose own join list leads to another cluster.
+
+// claimedFile, in the data directory, holds why the node has stopped. It keeps the node from starting again.
+const claimedFile = "CLAIMED"
+
+// checkClaimed returns the error of a node that has stopped for another cluster. A node that had not created its own may join.
+func checkClaimed(cfg *config.Config) error {
+	path := filepath.Join(cfg.DataDir, claimedFile)
+	reason, err := os.ReadFile(path)
+	if err != nil {
+		return nil // Opening the directory reports any error but a missing file.
+	}
+	if identity, _ := membership.ReadIdentity(cfg.DataDir); len(cfg.Join) > 0 && (identity == nil || identity.Cluster() == "") {
+		return nil
+	}
+	return claimError(path, string(reason))
+}
+
+// prepareForClaims refuses a claimed directory, and records whether the node is a founder.
+func prepareForClaims(cfg *config.Config, identity *membership.Identity) error {
+	if err := checkClaimed(cfg); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(cfg.DataDir, claimedFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return identity.SetFounder(len(cfg.Join) == 0 && !cfg.GC.Restoring)
+}
+
+func claimError(path, reason string) error {
+	return exit.With(exit.Config, fmt.Errorf("%s, but this node was started on an empty data directory without join, so two clusters "+
+		"would grant the same locks. If its volume is not mounted, mount it. Otherwise start it on an empty data directory with join. "+
+		"To keep its own cluster instead, stop the other cluster or separate their addresses, and remove %s", reason, path))
+}
+
+// noteForeign implements transport.Config.OnForeign.
+func (k *kahunaNode) noteForeign(identity *membership.Identity, addr string, claims bool) {
+	reason := fmt.Sprintf("the node at %q belongs to a cluster that has a member at this node's address", addr)
+	if !claims {
+		reason = fmt.Sprintf("join is set, and the node at %q belongs to another cluster", addr)
+	}
+	if conflicts := claims || len(k.cfg.Join) > 0; !conflicts || !identity.IsFounder() || !k.isAlone(identity) {
+		return
+	}
+	k.claimed.Do(func() {
+		path := filepath.Join(k.cfg.DataDir, claimedFile)
+		k.fail(errors.Join(claimError(path, reason), fsync.WriteFile(path, []byte(reason))))
+	})
+}
+
+// isAlone reports whether the node is known never to have had another member.
+func (k *kahunaNode) isAlone(identity *membership.Identity) bool {
+	if identity.Cluster() == "" {
+		return true
+	}
+	n := k.opened.Load()
+	if n == nil {
+		return false // The other cluster dials again.
+	}
+	state, _, _ := n.Meta().LocalState()
+	return state != nil && len(state.Nodes) == 1
+}
+
+// awaitClaims gives the members of another cluster time to dial a node that is about to become a founder. A node on
+// loopback without a secret skips that, because it is usually the only one and must start quickly.
+func (k *kahunaNode) awaitClaims(ctx context.Context, identity *membership.Identity) error {
+	if !identity.IsFounder() || identity.Cluster() != "" || !authenticatesPeers(k.cfg) {
+		return nil
+	}
+	k.log.Info().Dur("wait-ms", membership.MemberDialWait).Msg("waiting for connections from an existing cluster before creating one")
+	k.network.Listen()
+	select {
+	case err := <-k.failed:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(membership.MemberDialWait):
+		return nil
+	}
+}
