@@ -39,8 +39,7 @@ type Change struct {
 	Origin *op.Origin
 }
 
-// Rewrite is a version or an intent together with the version that it replaces. Old is Deleted if there is none, and
-// may lack a Value that is stored in chunks.
+// Rewrite is a version or an intent together with the version that it replaces. Old is Deleted if there is none.
 type Rewrite struct {
 	Name     op.Name
 	Old, New Record
@@ -73,7 +72,9 @@ func (w Writer) countIntents(n int) {
 
 func (w Writer) noteRewrite(n op.Name, old *stored, next *Record) {
 	if w.Rewrote != nil {
-		r := Rewrite{n, old.Record, *next}
+		whole := *old
+		_ = whole.loadValue(w.Batch, n) // A value that is damaged stays empty.
+		r := Rewrite{n, whole.Record, *next}
 		r.Old.Deleted = old.Deleted || old.TS == 0
 		w.Rewrote(r)
 	}

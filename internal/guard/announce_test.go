@@ -125,3 +125,26 @@ func TestCells(t *testing.T) {
 		t.Errorf("got %x", got)
 	}
 }
+
+// A request for timestamps carries the notices of several entries. The cells beyond the bound must still refuse guards.
+func TestAppendKeepsTheCellsOfALargeEntry(t *testing.T) {
+	var large, small Notice
+	var cells []op.Cell
+	for i := range cellsMax + 100 {
+		var one Notice
+		release := &op.LockRelease{Name: fmt.Append(nil, i), Owner: me}
+		one.Add(release, 0)
+		large.Add(release, i)
+		cells = append(cells, one.Announcements[0].Cell)
+	}
+	small.Add(&op.LockRelease{Name: me, Owner: me}, 0)
+	for _, order := range [][]*Notice{{&large, &small}, {&small, &large}} {
+		var joined Notice
+		for _, n := range order {
+			joined.Append(n, 0)
+		}
+		if i := slices.IndexFunc(cells, func(c op.Cell) bool { return !joined.Announces(c) }); i >= 0 {
+			t.Errorf("the joined notice lacks the cell of operation %d", i)
+		}
+	}
+}

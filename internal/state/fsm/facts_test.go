@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	"kahuna/internal/base/invariants"
@@ -106,6 +108,24 @@ func TestUnannouncedChangeIsCaught(t *testing.T) {
 					t.Errorf("the assertion reports %q, want %q", got, tc.want)
 				}
 			})
+		}
+	}
+}
+
+// A record above 1 KiB is stored in chunks. The assertion must read them, or it blames the holders that remain.
+func TestAssertionReadsLargeRecords(t *testing.T) {
+	owner := func(i int) []byte { return append(bytes.Repeat([]byte("o"), 1500), ownerName(i)...) }
+	for _, holders := range []int{1, 4, 100} {
+		r := newPart(t, op.V9)
+		for i := range holders {
+			r.one(&op.LockAcquire{Name: testLock, Owner: owner(i), TTLMilli: 60000, Shared: true})
+		}
+		for i := 1; i < holders-3; i++ {
+			r.one(release(string(owner(i))))
+		}
+		got := r.applyUnannounced(&op.Prepare{Multi: op.Multi{Ops: []op.Op{release(string(owner(0)))}}, Txn: 5, Primary: op.Lock(testLock)})
+		if !strings.Contains(got, "the hold of") {
+			t.Errorf("with %d holders, the assertion reports %.100q", holders, got)
 		}
 	}
 }
