@@ -2,8 +2,10 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"math"
 
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
 )
@@ -77,6 +79,10 @@ func (pre Preconditions) Run(ctx context.Context, c *Call, write op.Op) (op.Resu
 	}
 	if err == nil && res.Status == op.LeaseEnded {
 		err = c.AwaitLeaseEnd(ctx, pre.Attach.ID, &res)
+	}
+	if err == nil && res.Status == op.LeaseFull && c.InTxn { // Like the other limits of a transaction, this ends EXEC or the script.
+		err = fmt.Errorf("%w: the transaction is too large (lease %d would have more than %d keys and locks); use another lease",
+			router.ErrTooLarge, pre.Attach.ID, op.LeaseNamesMax)
 	}
 	if err == nil && res.Status != op.OK {
 		err = c.Limits.StatusError(res.Status, at)

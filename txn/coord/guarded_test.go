@@ -104,21 +104,30 @@ func TestFailedProbeEndsTheJob(t *testing.T) {
 	})
 }
 
-// The replies to a changed watch and to an ended lease must not become that to a lost lock.
-func TestFalseProbeBesideOtherConditionsDecidesNothing(t *testing.T) {
+// As in one partition, a changed watch decides the reply, and otherwise the first false precondition.
+func TestFirstFalseConditionDecidesInAnyPlacement(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
-		ops := []op.Op{&op.LockHeld{Name: []byte(w.keys[1]), Token: 1, Asserted: true}, set(w.keys[0], "v")}
-		results, done, err := w.c.Atomic(w.t.Context(), ops, []op.ReadVersion{{Name: op.Key([]byte(w.keys[0])), TS: 1}})
-		if done || err != nil || results[0].Status == op.NotHeld {
-			w.t.Errorf("with a watch: %+v, %t, %v", results, done, err)
+		failed := func(watches []op.ReadVersion, ops ...op.Op) int {
+			results, done, err := w.c.Atomic(w.t.Context(), ops, watches)
+			if done || err != nil {
+				w.t.Fatalf("%+v, %t, %v", results, done, err)
+			}
+			return slices.IndexFunc(results, func(r op.Result) bool { return r.Status != op.OK })
 		}
-		attach := &op.LeaseAttach{Member: op.Member{ID: 1, Name: ops[1].Target()}}
-		for w.n.Router().Partition(attach.Target()) == w.n.Router().Partition(ops[0].Target()) {
-			attach.ID++
-		}
-		results, done, err = w.c.Atomic(w.t.Context(), []op.Op{ops[0], attach, ops[1]}, nil)
-		if done || err != nil || results[1].Status != op.LeaseEnded {
-			w.t.Errorf("with a lease: %+v, %t, %v", results, done, err)
+		for i := range 16 {
+			key, lock := w.keys[i%4], w.keys[i/4]
+			ifHeld := &op.LockHeld{Name: []byte(lock), Token: 1}
+			assert := func(lock string) op.Op { return &op.LockHeld{Name: []byte(lock), Token: 1, Asserted: true} }
+			attach := &op.LeaseAttach{Member: op.Member{ID: op.LeaseID(i + 1), Name: op.Key([]byte(key))}}
+			got := []int{
+				failed([]op.ReadVersion{{Name: op.Key([]byte(key)), TS: 1}}, assert(lock), set(key, "v")),
+				failed(nil, ifHeld, attach, set(key, "v")),
+				failed(nil, assert(lock), attach, set(key, "v")),
+				failed(nil, assert(lock), assert(key), set(key, "v")),
+			}
+			if want := []int{-1, -1, 0, 0}; !slices.Equal(got, want) {
+				w.t.Errorf("key %s, lock %s: the operations with a status are %v, want %v", key, lock, got, want)
+			}
 		}
 	})
 }

@@ -25,7 +25,7 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 	}
 	for _, n := range t.set.order {
 		sub := n.id.Sub
-		if !n.written || n.next.Deleted || n.seen.Live || n.id.Space != op.SpaceAttach || !bytes.Equal(n.id.Key, lease.Key) {
+		if !n.addsAttachment() || !bytes.Equal(n.id.Key, lease.Key) {
 			continue // A deleted attachment may stay in the page, like a stale one.
 		}
 		if bytes.Compare(sub, o.After) > 0 && (res.Done || bytes.Compare(sub, last) < 0) {
@@ -37,4 +37,62 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 		res.Items, res.Done = res.Items[:limit], false
 	}
 	return res, t.set.recordScan(seen, nil)
+}
+
+// addsAttachment reports whether the pending write lists a name under a lease that does not list it yet.
+func (n *name) addsAttachment() bool {
+	return n.id.Space == op.SpaceAttach && n.written && !n.next.Deleted && !n.seen.Live
+}
+
+// attachmentCount is what a transaction knows about the number of names on a lease.
+type attachmentCount struct {
+	added  int  // by the pending writes
+	stored int  // in the snapshot, if listed
+	listed bool // the commit validates the list of the lease
+}
+
+func (s *workingSet) countAttachment(n *name, delta int) {
+	if !n.addsAttachment() {
+		return
+	}
+	if s.attachments == nil {
+		s.attachments = map[string]*attachmentCount{}
+	}
+	if s.attachments[string(n.id.Key)] == nil {
+		s.attachments[string(n.id.Key)] = new(attachmentCount)
+	}
+	s.attachments[string(n.id.Key)].added += delta
+}
+
+// unlistedAttachmentsMax is how many names a transaction adds to a lease before it lists the others. Until then it relies
+// on the counter, which causes no conflict, but lacks the names of concurrent and unresolved transactions.
+const unlistedAttachmentsMax = 256
+
+// countAhead returns an attachment that counts the transaction's earlier ones against the limit of the lease.
+func (t *tx) countAhead(ctx context.Context, o *op.LeaseAttach) (op.Op, error) {
+	count := t.set.attachments[string(o.Target().Key)]
+	if count == nil {
+		return o, nil
+	}
+	if count.added >= unlistedAttachmentsMax && !count.listed {
+		total := 0
+		for list := (op.LeaseNames{ID: o.ID, Limit: op.LeaseNamesMax}); ; {
+			page, err := t.one(ctx, new(list))
+			if err != nil {
+				return nil, err
+			}
+			total += len(page.Items)
+			if page.Done || len(page.Items) == 0 {
+				break
+			}
+			list.After = page.Items[len(page.Items)-1].Key
+		}
+		count.stored, count.listed = total-count.added, true
+	}
+	counted := *o
+	counted.Ahead = uint32(count.added)
+	if count.stored+count.added >= op.LeaseNamesMax {
+		counted.Ahead = op.LeaseNamesMax
+	}
+	return &counted, nil
 }

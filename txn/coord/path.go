@@ -277,8 +277,26 @@ func (x *execution) direct(ctx context.Context, latches *latchSet) error {
 		x.noteConflict(x.keys, written, nil)
 	case errors.Is(err, errTooLarge):
 		return errDeclined
+	case errors.Is(err, commit.ErrPreconditionFailed) && x.job.mayHideEarlierFailure(res.Results):
+		return errDeclined // A snapshot checks the conditions in order, as one partition does.
 	}
 	return err
+}
+
+// mayHideEarlierFailure reports whether a precondition has failed with a status, which would decide the reply, although
+// a watch or an earlier precondition in another partition may be false too.
+func (j *Job) mayHideEarlierFailure(results []op.Result) bool {
+	undecided := len(j.Watches) > 0
+	for i := range results {
+		if !op.Is(j.Ops[i], op.Precondition) || results[i].Done {
+			continue
+		}
+		if results[i].Status != op.OK {
+			return undecided
+		}
+		undecided = true
+	}
+	return false
 }
 
 // directTxn returns the ID and the time of a direct commit. Unless they must be fresh, it takes the ID from the stock

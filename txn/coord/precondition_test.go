@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -243,6 +244,32 @@ func TestAssertionAtTheLeaderAfterTheTTL(t *testing.T) {
 		}})
 		if err != nil {
 			w.t.Error(err)
+		}
+	})
+}
+
+// The counter of a lease has only the attachments of committed and resolved transactions.
+func TestTransactionsStayWithinTheLimitOfALease(t *testing.T) {
+	scriptedOn(t, []int{4}, func(w *world) {
+		id := op.LeaseID(clustertest.Now(w.t, w.n))
+		w.must(&op.LeaseGrant{ID: id, TTLMilli: 600000})
+		attach := func(prefix string, n int) (ops []op.Op) {
+			for i := range n {
+				ops = append(ops, &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key(fmt.Append(nil, prefix, i))}})
+			}
+			return ops
+		}
+		accepted := func(ops []op.Op) int {
+			return len(slices.DeleteFunc(w.commit(ops...), func(out op.Outcome) bool { return out.Status == op.LeaseFull }))
+		}
+		concurrent := w.begun(attach("a", 300)...)
+		const first = op.LeaseNamesMax - 100
+		w.commit(attach("b", first)...)
+		if err := concurrent(); !errors.Is(err, coord.ErrConflict) {
+			w.t.Errorf("a transaction that has not seen the other names ends with %v", err)
+		}
+		if n := accepted(attach("c", 400)); n != op.LeaseNamesMax-first {
+			w.t.Errorf("the lease has accepted %d further names", n)
 		}
 	})
 }

@@ -174,7 +174,11 @@ func (t *tx) one(ctx context.Context, o op.Op) (op.Result, error) {
 	if readsHistory(o) {
 		return t.read(ctx, o)
 	}
-	o, err = t.behindWaiters(ctx, o)
+	if attach, ok := o.(*op.LeaseAttach); ok {
+		o, err = t.countAhead(ctx, attach)
+	} else {
+		o, err = t.behindWaiters(ctx, o)
+	}
 	if err != nil {
 		return op.Result{}, err
 	}

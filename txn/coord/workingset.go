@@ -17,6 +17,8 @@ type workingSet struct {
 	scans          []op.ScannedRange
 	earliestExpiry op.Timestamp // the transaction must commit before it, unless it is 0
 
+	attachments map[string]*attachmentCount // by the key of the lease; see leasenames.go
+
 	prefetched map[string]prefetched // by keyOf; see prefetch.go
 	cache      valueCache
 	pages      pageCache
@@ -158,7 +160,9 @@ func (s *workingSet) setPending(n *name, next mvcc.Record, written bool) {
 		*count++
 	}
 	s.bytes += len(next.Value) - len(n.next.Value)
+	s.countAttachment(n, -1)
 	n.next, n.written = next, written
+	s.countAttachment(n, +1)
 }
 
 // savepoint is the extent of a transaction's reads at the start of a step.
