@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"kahuna/commands/command"
@@ -248,8 +249,11 @@ func parseACLLog(p *command.Parser) command.Request {
 		n = max(p.Int(), 0)
 	}
 	return command.Request{Local: func(c *command.Call) {
-		lines := handlerOf(c.Host).auth.Log.Newest(int(min(n, math.MaxInt32)))
-		c.Reply(command.ArrayOf(lines, func(d auth.Denial) any {
+		user, name := c.Host.User(), string(c.Host.Caller().User)
+		lines := slices.DeleteFunc(handlerOf(c.Host).auth.Log.Newest(math.MaxInt32), func(d auth.Denial) bool {
+			return d.Reason == "key" && d.User != name && !user.MayRead([]byte(d.Object))
+		})
+		c.Reply(command.ArrayOf(lines[:min(int64(len(lines)), n)], func(d auth.Denial) any {
 			return command.Map{{"count", d.Count}, {"reason", d.Reason}, {"context", d.Context}, {"object", d.Object},
 				{"username", d.User}, {"age-seconds", max(c.Now().Sub(d.Last).Seconds(), 0)},
 				{"client-info", d.Client}, {"entry-id", d.ID},

@@ -24,7 +24,8 @@ func beginRows() []command.Row {
 		{Name: "commit", Arity: 1, Flags: flags, Complexity: command.Linear("names read and written"),
 			Direct: direct(directCommit),
 			Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the " +
-				"transaction, and nothing was changed unless the error is UNCERTAIN."},
+				"transaction, and nothing was changed unless the error is UNCERTAIN. It fails if a command of the transaction " +
+				"was refused, for example for unavailability, a permission or a size."},
 		{Name: "rollback", Arity: 1, Flags: flags, Direct: direct(directRollback), Summary: "Discard the writes since BEGIN."},
 		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", Parse: parseTxnStatus,
 			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the " +
@@ -54,7 +55,7 @@ func directBegin(s *Session, x *execution) {
 		x.w.Error(command.ErrorText(err))
 		return
 	}
-	s.txn.interactive = txn
+	s.txn.interactive, s.txn.readOnly = txn, o.ReadOnly
 	x.w.Uint(uint64(txn.Snapshot()))
 }
 
@@ -84,12 +85,12 @@ func directCommit(s *Session, x *execution) {
 		return
 	}
 	if s.inDoubt {
-		s.txn.refused = errAfterUncertain
+		s.txn.doomed = cmp.Or(s.txn.doomed, errAfterUncertain)
 	}
-	if s.txn.refused != "" {
+	if s.txn.doomed != "" {
 		txn.Rollback()
 		s.pubsub.outbox = nil
-		x.w.Error(s.txn.refused)
+		x.w.Error(s.txn.doomed)
 		return
 	}
 	at, err := txn.Commit(x.ctx)

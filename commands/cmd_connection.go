@@ -84,6 +84,7 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	reply := command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
 		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}}
 	if a.replyTime {
+		s.ownClient = true
 		reply = append(reply, s.replyTimeFields()...)
 	}
 	c.Reply(reply)

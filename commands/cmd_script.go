@@ -201,7 +201,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 		return nil
 	}
 	if monitors := &h.s.h.Stats.Monitors; monitors.Active() && !row.Has("admin") {
-		monitors.Feed(h.s.h.Now(), int(h.db), "lua", args)
+		monitors.Feed(h.s.h.Now(), int(h.db), h.s.auth.entry.Load(), "lua", args)
 	}
 	if !row.RunsAnywhere() && !row.Publishes() && h.s.decline() {
 		return errDeclined

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
 	"kahuna/internal/redis/stats"
 )
@@ -150,15 +151,21 @@ func parseSlowlogGet(p *command.Parser) command.Request {
 		count = stats.MaxSlowLogLen
 	}
 	return command.Request{Local: func(c *command.Call) {
-		entries := c.Stats.SlowLog.Newest(int(min(count, stats.MaxSlowLogLen)))
-		c.Reply(command.ArrayOf(entries, func(e stats.SlowEntry) any {
+		entries := slowEntries(c)
+		c.Reply(command.ArrayOf(entries[:min(int64(len(entries)), count)], func(e stats.SlowEntry) any {
 			args := command.ArrayOf(e.Args, func(arg []byte) any { return arg })
 			return command.Array{e.ID, e.At.Unix(), e.Took.Microseconds(), args, e.Addr, e.ClientName}
 		}))
 	}}
 }
 
-func runSlowlogLen(c *command.Call) { c.W.Int(int64(c.Stats.SlowLog.Len())) }
+// slowEntries returns the entries that the user may see, the newest first.
+func slowEntries(c *command.Call) []stats.SlowEntry {
+	viewer := &sessionOf(c.Host).auth
+	return slices.DeleteFunc(c.Stats.SlowLog.Newest(stats.MaxSlowLogLen), func(e stats.SlowEntry) bool { return !viewer.maySeeCommandsOf(e.User) })
+}
+
+func runSlowlogLen(c *command.Call) { c.W.Int(int64(len(slowEntries(c)))) }
 
 func runSlowlogReset(c *command.Call) {
 	c.Stats.SlowLog.Reset()
@@ -172,7 +179,9 @@ func directMonitor(s *Session, x *execution) {
 	}
 	x.w.SimpleString("OK")
 	s.monitoring = true
-	s.h.Stats.Monitors.Add(s.Conn.ID, func(line string) {
-		s.Conn.Push(func(w *resp.Writer) { w.SimpleString(line) })
+	s.h.Stats.Monitors.Add(s.Conn.ID, func(line string, sender *acl.Entry) {
+		if s.auth.maySeeCommandsOf(sender) {
+			s.Conn.Push(func(w *resp.Writer) { w.SimpleString(line) })
+		}
 	})
 }

@@ -558,10 +558,10 @@ func (x *fakeInteractive) Step(_ context.Context, fn func(d command.Doer) error)
 
 func (x *fakeInteractive) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	for _, o := range ops {
-		if x.only && !o.ReadOnly() {
+		if x.only && !o.ReadOnly() || x.f.fail != nil {
 			out := make([]op.Outcome, len(ops))
 			for i := range out {
-				out[i].Err = coord.ErrReadOnly
+				out[i].Err = cmp.Or(x.f.fail, coord.ErrReadOnly)
 			}
 			return out
 		}

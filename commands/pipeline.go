@@ -113,6 +113,7 @@ const errAfterUncertain = "TRYAGAIN the outcome of an earlier command in the pip
 // noteError observes every error reply.
 func (s *Session) noteError(text string) {
 	s.h.Stats.Errors.Record(text)
+	s.txn.noteError(text)
 	s.inDoubt = s.inDoubt || strings.HasPrefix(text, "UNCERTAIN ")
 }
 
@@ -151,7 +152,8 @@ func (s *Session) recordCalls(x *execution, first [][]byte, requests ...command.
 	took := now.Sub(x.began)
 	s.h.countCalls(requests, took)
 	if log := &s.h.Stats.SlowLog; log.IsSlow(took) && len(first) > 0 {
-		log.Add(stats.SlowEntry{At: s.h.Now(), Took: took, Args: first, Addr: s.Conn.Remote, ClientName: s.info.getName()}, len(requests)-1)
+		entry := stats.SlowEntry{At: s.h.Now(), Took: took, Args: first, Addr: s.Conn.Remote, ClientName: s.info.getName(), User: s.auth.entry.Load()}
+		log.Add(entry, len(requests)-1)
 	}
 	x.began = now
 }

@@ -114,12 +114,12 @@ that breaks before the reply arrives in the same way.
 			"Use a relative time, and see [correct a wrong clock](../operations/clocks.md).") +
 		cells("´MOVED´", "On the cluster port only: another node leads the slot.", "Cluster clients follow the redirection.") +
 		"\n## Transactions and scripts\n\n" + header +
-		cells("´CONFLICT´", "A ´BEGIN´ transaction conflicted with another one. Nothing was changed.", "Run the whole transaction again.") +
+		cells("´CONFLICT´", "A ´BEGIN´ transaction conflicted with another one, or one of its commands has failed with an error from the table above. Nothing was changed.", "Run the whole transaction again.") +
 		cells("´NOTHELD´", "The token of ´LOCKASSERT´ does not hold the lock. Its transaction or script has changed nothing.",
 			"Stop the work that the lock protects. In ´BEGIN´, send ´ROLLBACK´ unless this was the reply to ´COMMIT´.") +
 		cells("´"+command.ErrorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´, by default after 5 s. The reply goes on with the time.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again, faster or with a longer ´TIMEOUT´.") +
-		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "An earlier error ended the transaction of ´BEGIN´.",
+		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "A command was refused, for example for a permission or a size, and that has ended the transaction of ´BEGIN´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again.") +
 		cells("´EXECABORT´", "A command could not be queued after ´MULTI´. Nothing was changed.", "Fix that command.") +
 		cells("´ERR script stopped´", "The script exceeded a limit, would have rounded an integer, or was killed. Nothing was changed.",

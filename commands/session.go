@@ -40,6 +40,7 @@ type Session struct {
 	shipped         *shippedRun // non-nil during a command of another node, or a step
 	monitoring      bool        // in MONITOR mode
 	isLibrary       bool        // see noteLibrary
+	ownClient       bool        // it has named itself as one of Kahuna's, or has sent HELLO with REPLYTIME
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
 	killed          atomic.Bool // another goroutine has closed the connection
@@ -105,14 +106,15 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)
-			s.txn.noteRefusal(cmds[i].Refused)
 		}
+		s.txn.endDoomed()
 		if s.block.suspended != nil {
 			s.block.suspended.rest = slices.Clone(cmds[i+1:])
 			return true
 		}
 	}
 	s.flush(x)
+	s.txn.endDoomed()
 	s.txn.expireFailedBegin(x)
 	s.txn.command = commandLine{}
 	s.info.proto.Store(int32(x.w.Proto()))
@@ -202,7 +204,7 @@ func (s *Session) dispatch(x *execution) {
 		if row.Name == "reset" {
 			s.leaveMonitor() // RESET ends MONITOR mode, so its sender does not see it
 		}
-		monitors.Feed(s.h.Now(), int(s.database()), s.Conn.Remote, x.args)
+		monitors.Feed(s.h.Now(), int(s.database()), s.auth.entry.Load(), s.Conn.Remote, x.args)
 	}
 	s.execute(x, row)
 	if k := s.tracking.state.Load(); k != nil && k.caching != 0 {
@@ -261,8 +263,8 @@ func (s *Session) execute(x *execution, row *command.Row) {
 	s.add(x, r)
 }
 
-// reject replies with an error to a command that is not executed. Inside MULTI this makes EXEC
-// fail. A rejected EXEC discards the transaction.
+// reject replies with an error to a command that is not executed. Inside a transaction this makes EXEC or
+// COMMIT fail. A rejected EXEC discards the transaction.
 func (s *Session) reject(x *execution, err string) {
 	if err == "" {
 		err = command.ErrSyntax
@@ -277,6 +279,7 @@ func (s *Session) reject(x *execution, err string) {
 		err = discardedBecause(err)
 	}
 	s.add(x, command.Request{Err: err})
+	s.txn.doom(err)
 }
 
 // discardedBecause returns the reply to an EXEC that was refused with an error.

@@ -30,8 +30,11 @@ func (t *sessionTxn) noteFailedAssertion(reply string) {
 	if t.multi != nil {
 		t.multi.broken = true
 	}
+	if transientError.MatchString(reply) {
+		reply = doomedReply(reply)
+	}
 	if t.interactive != nil {
-		t.refused = cmp.Or(t.refused, reply)
+		t.doomed = cmp.Or(t.doomed, reply)
 	}
 }
 

@@ -185,6 +185,13 @@ func (a *sessionAuth) maySubscribe(name []byte, pattern bool) bool {
 	return a.entry.Load().User().Allows(&acl.Request{Always: true, Channels: []acl.Channel{{Name: name, Pattern: pattern}}})
 }
 
+// maySeeCommandsOf reports whether the user may see the arguments of another's commands, which can be any name or value.
+// Any goroutine may call it.
+func (a *sessionAuth) maySeeCommandsOf(sender *acl.Entry) bool {
+	own := a.entry.Load()
+	return own == sender || own.User().MayReadAll(nil)
+}
+
 // permittedKeys returns the keys for which the user has any permission. Any goroutine may call it.
 func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 	user := a.entry.Load().User()

@@ -55,6 +55,12 @@ func isOwnClient(library string) bool {
 	return strings.HasPrefix(library, "kahuna-") || strings.HasSuffix(library, "(kahuna)")
 }
 
+// ExpectsRefusalAtStop reports whether the client is one of Kahuna's, which leave a stopping node after TRYAGAIN. A client
+// that waits for messages must instead see the end of its session at once. Only the connection's goroutine may call it.
+func (s *Session) ExpectsRefusalAtStop() bool {
+	return s.ownClient && !s.Listening() && s.tracking.state.Load() == nil
+}
+
 // namesOwnClient reports whether a command is the CLIENT SETINFO of one of Kahuna's clients. It needs no permission,
 // because the rules of existing users do not expect it.
 func namesOwnClient(row *command.Row, args [][]byte) bool {
@@ -63,7 +69,7 @@ func namesOwnClient(row *command.Row, args [][]byte) bool {
 
 // noteLibrary records that the client is a library. name is "" unless it has named itself.
 func (s *Session) noteLibrary(name string) {
-	s.isLibrary = true
+	s.isLibrary, s.ownClient = true, s.ownClient || isOwnClient(name)
 	s.Work.Writer.SetGrace(getsGrace(name))
 }
 

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/memory"
+	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
@@ -27,9 +27,9 @@ type sessionTxn struct {
 	watched     []op.ReadVersion // the watched keys, without duplicates
 	command     commandLine      // the command that is running or blocked
 	interactive command.Txn      // nil outside BEGIN
-	// refused is the error of an assertion, or of a command that the interactive transaction lost for lack of memory.
-	// The transaction can then only be rolled back.
-	refused string
+	readOnly    bool             // of the interactive transaction
+	// doomed is the reply to all further commands of an interactive transaction that cannot commit; see session_doom.go.
+	doomed string
 	// beginFailed is set while the commands of a failed BEGIN are refused; see session_failedbegin.go.
 	beginFailed bool
 	// inputWait is how long the session then waits for the rest of the pipeline.
@@ -371,8 +371,8 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	if err != nil && isAssertion(x.args) {
 		t.noteFailedAssertion(command.ErrorText(err))
 	}
-	if t.refused != "" {
-		t.interactive.Rollback() // Other clients need not wait for its pessimistic locks.
+	if errors.Is(err, router.ErrFault) {
+		t.doom(command.ErrorText(err))
 	}
 	t.s.complete(x, r, offset, err)
 	t.s.sendIfDue(x)
@@ -380,8 +380,8 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 
 // reserveStep reserves memory for what the interactive transaction keeps of the current command.
 func (t *sessionTxn) reserveStep(x *execution, r *command.Request) error {
-	if t.refused != "" {
-		return resp.Error(t.refused)
+	if t.doomed != "" {
+		return resp.Error(t.doomed)
 	}
 	if r.Err != "" || r.Local != nil {
 		return nil
@@ -390,11 +390,7 @@ func (t *sessionTxn) reserveStep(x *execution, r *command.Request) error {
 	for _, a := range x.args {
 		bytes += argBytes + len(a)
 	}
-	err := t.s.Memory.Reserve(x.ctx, memory.Transaction, min(bytes, t.s.h.Limits.TransactionBytes))
-	if err != nil {
-		t.noteRefusal(command.ErrorText(err))
-	}
-	return err
+	return t.s.Memory.Reserve(x.ctx, memory.Transaction, min(bytes, t.s.h.Limits.TransactionBytes))
 }
 
 // retain records that the interactive transaction keeps more bytes.
@@ -403,18 +399,10 @@ func (t *sessionTxn) retain(bytes int) {
 	a.Set(memory.Transaction, min(a.Held(memory.Transaction)+max(bytes, 0), t.s.h.Limits.TransactionBytes))
 }
 
-// noteRefusal makes the interactive transaction fail if one of its commands was refused for lack of
-// memory. Otherwise a pipelined COMMIT would commit the other commands.
-func (t *sessionTxn) noteRefusal(text string) {
-	if t.interactive != nil && strings.HasPrefix(text, "TRYAGAIN ") {
-		t.refused = text
-	}
-}
-
 // releaseEnded releases the memory of a transaction that has ended.
 func (t *sessionTxn) releaseEnded() {
 	if t.multi == nil && t.interactive == nil {
-		t.refused = ""
+		t.doomed = ""
 		t.s.audit.recordPending(0, false, nil) // COMMIT has recorded what it committed
 		t.s.Memory.Account.Set(memory.Transaction, 0)
 	}

@@ -50,6 +50,7 @@ type conn struct {
 	woken       atomic.Bool // ConnInfo.Wake was called
 
 	opened, active, lastBig time.Time
+	replied                 time.Time // when the last batch has ended; kept only for Limits.Drain
 	frameSince              time.Time // when the partial command began to arrive; zero if none
 	frameBytes              int
 	armed                   time.Time // the current read deadline
@@ -197,9 +198,14 @@ func (c *conn) finishBatch(keep bool, commands int) error {
 		return err
 	}
 	c.releaseBatch()
+	if c.limits.Drain {
+		c.replied = time.Now()
+	}
 	switch {
-	case !keep || c.srv.draining():
+	case !keep:
 		return errDone
+	case c.srv.draining():
+		return c.drain(errDone)
 	case c.ctx.Err() != nil: // The client disconnected during a blocked command, or was killed.
 		return c.ctx.Err()
 	}
@@ -227,7 +233,7 @@ func (c *conn) read() error {
 		c.arm()
 		// Check after arm: Shutdown starts draining first and then sets a deadline in the past.
 		if c.srv.draining() {
-			return ErrClosed
+			return c.drain(ErrClosed)
 		}
 		if c.woken.Load() {
 			c.woken.Store(false)

@@ -67,7 +67,7 @@ func New(cfg Config, handler Handler) *Server {
 }
 
 // Shutdown stops accepting, lets running batches finish, sends their replies and closes all
-// connections. It interrupts suspended commands immediately. If ctx ends first, Shutdown aborts the
+// connections; see also Limits.Drain. It interrupts suspended commands immediately. If ctx ends first, Shutdown aborts the
 // connections, cancels the sessions' contexts and returns ctx.Err(). It returns only after every
 // session is closed, so a session that ignores its context delays it. It may be called more than
 // once.

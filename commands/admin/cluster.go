@@ -15,7 +15,6 @@ import (
 	"kahuna/commands/data"
 	"kahuna/internal/cluster/operator"
 	"kahuna/internal/op"
-	"kahuna/internal/redis/acl"
 )
 
 func clusterRow() command.Row {
@@ -223,14 +222,15 @@ func firstKeys(ctx context.Context, c *command.Call, o op.Scan) (keys [][]byte, 
 		if err != nil {
 			return nil, err
 		}
-		for i := range page.Items {
-			keys = append(keys, op.ClientName(page.Items[i].Key))
+		items := c.Readable(page.Items)
+		for i := range items {
+			keys = append(keys, op.ClientName(items[i].Key))
 		}
 		if page.Next == nil {
 			break
 		}
 		next := o
-		next.From, next.Limit = *page.Next, o.Limit-uint32(len(page.Items))
+		next.From, next.Limit = *page.Next, o.Limit-uint32(len(items))
 		o = next
 	}
 	return keys, nil
@@ -240,10 +240,8 @@ func parseClusterStatus(p *command.Parser) command.Request {
 	traffic := p.Is("TRAFFIC")
 	p.End()
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-		report, user := c.Health.Report(ctx, traffic), c.Host.User()
-		report.ShowContendedKeys(func(key []byte) bool {
-			return user.Allows(&acl.Request{Always: true, Keys: []acl.Key{{Name: key, Need: acl.Read}}})
-		})
+		report := c.Health.Report(ctx, traffic)
+		report.ShowContendedKeys(c.Host.User().MayRead)
 		encoded, err := json.Marshal(report)
 		return c.ReplyUnless(encoded, err)
 	}}

@@ -132,7 +132,11 @@ func joinFlags(settings []command.Setting, peers []string) (flags string) {
 			}
 		case "requirepass-file", "backup-encryption-key-file": // The value is empty if the secret was given directly.
 			flags += " --" + s.Name + " " + text.ShellWord(cmp.Or(s.Value, "SECRET-FILE"))
-		case "listen-tls", "cluster-listen-tls", "admin-listen-tls", "cut-off-closes-clients":
+		case "cluster-listen-tls": // Its default is the value of listen-tls.
+			if !slices.Contains(settings, command.Setting{Name: "listen-tls", Value: s.Value}) {
+				flags += " --" + s.Name + "=" + s.Value
+			}
+		case "listen-tls", "admin-listen-tls", "cut-off-closes-clients":
 			if s.Value == "true" {
 				flags += " --" + s.Name
 			}

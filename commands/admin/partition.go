@@ -133,7 +133,7 @@ func parsePartitionList(p *command.Parser) command.Request {
 		c.W.Array(len(all.State.Ranges) + 1)
 		c.Reply(metaEntries(all))
 		for i := range all.State.Ranges {
-			c.Reply(partitionEntries(all, &all.State.Ranges[i]))
+			c.Reply(partitionEntries(c, all, &all.State.Ranges[i]))
 		}
 		return nil
 	})
@@ -145,23 +145,23 @@ func metaEntries(all *operator.Overview) command.Map {
 		{"replicas", nodeNames(all, all.State.MetaVoters)}}
 }
 
-func partitionEntries(all *operator.Overview, r *placement.Range) command.Map {
+func partitionEntries(c *command.Call, all *operator.Overview, r *placement.Range) command.Map {
 	leader, report := all.Leader(r.ID)
 	report = cmp.Or(report, &placement.ReplicaReport{})
 	to := "end"
 	if !fsm.IsEnd(r.To) {
-		to = formatBoundary(r.To)
+		to = formatBoundary(c, r.To)
 	}
-	return command.Map{{"id", int(r.ID)}, {"from", formatBoundary(r.From)}, {"to", to}, {"leader", all.DisplayName(leader)},
+	return command.Map{{"id", int(r.ID)}, {"from", formatBoundary(c, r.From)}, {"to", to}, {"leader", all.DisplayName(leader)},
 		{"replicas", nodeNames(all, r.Replicas)},
-		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(all, r.ID)},
+		{"replication", all.State.Wanted(r)}, {"epoch", r.Epoch}, {"step", pendingChange(c, all, r.ID)},
 		{"bytes", report.Bytes}, {"operations-per-second", report.OpsPerSec}, {"writes-per-second", report.WritesPerSec}}
 }
 
 // formatBoundary formats a partition boundary: a slot, and a key if the boundary lies within the
-// slot.
-func formatBoundary(p op.Position) string {
-	if len(p.Name) == 0 {
+// slot and the user may read the key.
+func formatBoundary(c *command.Call, p op.Position) string {
+	if len(p.Name) == 0 || !c.Host.User().MayRead(op.ClientName(p.Name)) {
 		return fmt.Sprint("slot ", p.Slot)
 	}
 	return fmt.Sprintf("slot %d %q", p.Slot, p.Name)
@@ -183,7 +183,7 @@ func parsePartitionInfo(p *command.Parser) command.Request {
 			if r == nil {
 				return resp.Error("ERR there is no such partition; PARTITION LIST shows them")
 			}
-			fields = partitionEntries(all, r)
+			fields = partitionEntries(c, all, r)
 		}
 		c.Reply(append(fields, replicaEntries(c, all, id)...))
 		return nil
@@ -191,13 +191,13 @@ func parsePartitionInfo(p *command.Parser) command.Request {
 }
 
 // pendingChange describes the split, merge or move in progress for a partition, or returns "".
-func pendingChange(all *operator.Overview, id uint32) string {
+func pendingChange(call *command.Call, all *operator.Overview, id uint32) string {
 	c := all.State.Change(id)
 	switch {
 	case c == nil:
 		return ""
 	case c.Kind == placement.Split:
-		return fmt.Sprintf("split at %s into partition %d", formatBoundary(c.At), c.Other)
+		return fmt.Sprintf("split at %s into partition %d", formatBoundary(call, c.At), c.Other)
 	case c.Kind == placement.Merge:
 		return fmt.Sprintf("merge of partitions %d and %d", c.Range, c.Other)
 	}

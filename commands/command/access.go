@@ -3,8 +3,10 @@ package command
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 
+	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 )
 
@@ -46,8 +48,8 @@ var channelUses = map[string]channelUse{
 }
 
 // rangeCommands maps the commands that return the values of a key range to their number of bound
-// arguments. The user needs read permission for the whole range. KEYS and SCAN return only names
-// and, as in Redis, are restricted by category instead.
+// arguments. The user needs read permission for the whole range. The scans need none, because they
+// omit names; see Call.Readable.
 var rangeCommands = map[string]int{"kprefix": 1, "kchanges": 1, "krange": 2}
 
 // exactOptions lists the range commands with an option that narrows the range to one name.
@@ -213,4 +215,13 @@ func (u channelUse) channels(args [][]byte) (list []acl.Channel) {
 		list = append(list, acl.Channel{Name: args[i], Pattern: u.pattern, At: i})
 	}
 	return list
+}
+
+// Readable removes from a page of a scan the names that the user may not read.
+func (c *Call) Readable(items []op.Item) []op.Item {
+	user := c.Host.User()
+	if user.MayReadAll(nil) {
+		return items
+	}
+	return slices.DeleteFunc(slices.Clone(items), func(it op.Item) bool { return !user.MayRead(op.ClientName(it.Key)) })
 }

@@ -3,6 +3,7 @@ package coordination
 import (
 	"context"
 	"encoding/hex"
+	"slices"
 	"time"
 
 	"kahuna/commands/command"
@@ -300,10 +301,29 @@ func parseLeaseNames(p *command.Parser) command.Request {
 		}
 	}
 	return leaseRead(get, func(ctx context.Context, at *command.Call, _ *op.Result) error {
-		page, err := lessor.ReadPage(ctx, at.Doer, get.ID, after, int(limit))
+		page, err := readableNames(ctx, at, get.ID, after, int(limit))
 		next := command.OrNil(hex.EncodeToString(page.Next), page.Next != nil)
 		return at.ReplyUnless(command.Array{next, command.ArrayOf(page.Attached, describeAttached)}, err)
 	})
+}
+
+// readableNames reads a page without the names that the user may not read. The cursor contains a name, so it must
+// be a readable one.
+func readableNames(ctx context.Context, c *command.Call, id op.LeaseID, after []byte, limit int) (lessor.Page, error) {
+	user := c.Host.User()
+	hidden := func(n op.Name) bool { return !user.MayRead(op.ClientName(n.Key)) }
+	for {
+		page, err := lessor.ReadPage(ctx, c.Doer, id, after, limit)
+		page.Attached = slices.DeleteFunc(page.Attached, hidden)
+		switch {
+		case err != nil || page.Next == nil || !hidden(op.AttachedName(page.Next)):
+			return page, err
+		case len(page.Attached) > 0:
+			page.Next = id.Attachment(page.Attached[len(page.Attached)-1]).Sub
+			return page, nil
+		}
+		after = page.Next
+	}
 }
 
 func describeAttached(n op.Name) any {

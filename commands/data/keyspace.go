@@ -37,6 +37,7 @@ func parseKeys(p *command.Parser) command.Request {
 		var found [][]byte
 		limit, size := c.Limits.ReplyBytes, 0
 		err = eachPage(ctx, at, o, func(items []op.Item) error {
+			items = c.Readable(items)
 			for i := range items {
 				found = append(found, op.ClientName(items[i].Key))
 				if size += len(items[i].Key) + 32; size > limit {
@@ -62,18 +63,20 @@ func parseRandomKey(p *command.Parser) command.Request {
 		if err != nil {
 			return err
 		}
-		slot := uint16(c.Rand() % op.Slots)
-		for _, from := range []*op.Position{{Slot: slot}, {}} {
-			for from != nil { // During a flush, a page can be empty.
-				r, err := at.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: *from, Limit: 16})
+		start, limit := op.Position{Slot: uint16(c.Rand() % op.Slots)}, uint32(16)
+		for _, from := range []*op.Position{&start, {}} {
+			for from != nil { // A page can be empty during a flush, or have no name that the user may read.
+				held := c.Memory.Held()
+				r, err := at.One(ctx, &op.Scan{Space: op.SpaceKey, Prefix: prefix, From: *from, Limit: limit, MaxBytes: command.PageBytesMax})
 				if err != nil {
 					return err
 				}
-				if n := len(r.Items); n > 0 {
-					c.W.Bulk(op.ClientName(r.Items[c.Rand()%uint64(n)].Key))
+				if items := c.Readable(r.Items); len(items) > 0 {
+					c.W.Bulk(op.ClientName(items[c.Rand()%uint64(len(items))].Key))
 					return nil
 				}
-				from = r.Next
+				c.Memory.ReleaseTo(held)
+				from, limit = r.Next, min(2*limit, command.PageItemsMax)
 			}
 		}
 		c.W.Null()

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"kahuna/commands/command"
+	"kahuna/internal/base/glob"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/cursor"
 	"kahuna/internal/redis/resp"
@@ -18,10 +19,12 @@ import (
 const ScanComplexity = "O(N) where N is the number of names examined for the page"
 
 // scanItems is the default COUNT of SCAN. scanExtra is how many more keys it reads to reach the end
-// of a slot, where a cursor needs no stored position.
+// of a slot, where a cursor needs no stored position. unmatchedItems is the least size of a page that is
+// matched only after it has been read.
 const (
-	scanItems = 10
-	scanExtra = 100
+	scanItems      = 10
+	scanExtra      = 100
+	unmatchedItems = 1000
 )
 
 func scanRows() []command.Row {
@@ -84,6 +87,11 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 	if err != nil {
 		return err
 	}
+	var pattern []byte
+	if o.Space != op.SpaceLease && mayMatchUnreadable(c, o.Match) {
+		// A page ends after COUNT matches, so its cursor would reveal whether an omitted name matches.
+		pattern, o.Match, o.Limit = o.Match, nil, max(o.Limit, unmatchedItems)
+	}
 	first := o
 	r, err := c.One(ctx, &first)
 	if err != nil {
@@ -113,9 +121,23 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 	}
 	if o.Space == op.SpaceLease {
 		items = ownLeases(c.Host.Caller(), items)
+	} else {
+		items = c.Readable(items)
+	}
+	if pattern != nil {
+		items = slices.DeleteFunc(items, func(it op.Item) bool { return !glob.Match(pattern, op.ClientName(it.Key)) })
 	}
 	writeScan(c, to, items)
 	return nil
+}
+
+// mayMatchUnreadable reports whether there is a pattern, and it may match a name that the user may not read.
+func mayMatchUnreadable(c *command.Call, pattern []byte) bool {
+	literal := pattern
+	if end := bytes.IndexAny(pattern, `*?[\`); end >= 0 {
+		literal = pattern[:end]
+	}
+	return len(pattern) > 0 && !c.Host.User().MayReadAll(literal)
 }
 
 var errPositionFound = errors.New("the position of the cursor was found")

@@ -106,16 +106,19 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 	return reply, clientFailure(err)
 }
 
-// greet sends HELLO before a write; see libraryName. A server that does not reply counts as unreachable, because it
-// has not got the write.
+// greet sends HELLO before a write; see libraryName. After REPLYTIME, a stopping server refuses the write.
+// A server that does not reply counts as unreachable, because it has not got the write.
 func (c *session) greet(ctx context.Context) error {
 	if c.greeted {
 		c.greeted = false
 		return nil
 	}
-	_, err := c.client.Do(ctx, "HELLO")
-	if client.Uncertain(err) {
+	replies, err := c.client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
+	switch {
+	case client.Uncertain(err):
 		return &client.UnreachableError{Err: err}
+	case err == nil && client.Unchanged(replies[0].Err()): // The write reports any other error.
+		return replies[0].Err()
 	}
 	return err
 }

@@ -139,7 +139,7 @@ func (r *request) search(list *keyList) error {
 }
 
 // describeKeys fills in the types, lengths and expiry times, as far as the user may run the commands
-// for them. It drops the keys that have gone or that the user may not read.
+// for them. It drops the keys that have gone.
 func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 	var keys []*keyRow
 	var cmds [][]string
@@ -152,7 +152,7 @@ func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 	if err != nil {
 		return nil, err
 	}
-	hidden := map[*keyRow]bool{}
+	gone := map[*keyRow]bool{}
 	var typed []*keyRow
 	cmds = nil
 	for i, row := range keys {
@@ -160,7 +160,7 @@ func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 		if err := kind.err(); err != nil && !hasPrefix(err, "NOPERM") {
 			return nil, err
 		}
-		hidden[row] = deniesName(kind.err()) || kind.Text == "none"
+		gone[row] = kind.Text == "none"
 		if t, known := valueTypes[kind.Text]; known {
 			row.Type, row.TTLMilli = kind.Text, replies[2*i+1].Int
 			typed, cmds = append(typed, row), append(cmds, []string{t.length, row.Name})
@@ -174,5 +174,5 @@ func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 			row.Type = "" // The key was replaced meanwhile, or the command is not permitted.
 		}
 	}
-	return slices.DeleteFunc(rows, func(row *keyRow) bool { return hidden[row] }), nil
+	return slices.DeleteFunc(rows, func(row *keyRow) bool { return gone[row] }), nil
 }

@@ -45,7 +45,7 @@ type listing[T any] struct {
 }
 
 // listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
-// the names that have gone or that the user may not read.
+// the names that have gone, and those for which no single selector of the user allows infoCommand.
 func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
 	r.AsOf = ""
 	names, next, err := r.scan(pattern, strings.Fields(scanCommand)...)

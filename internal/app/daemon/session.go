@@ -38,6 +38,7 @@ func (s *session) Limits() server.Limits {
 	l.KeepIdle = s.Listening()
 	l.Unauthenticated = s.Unauthenticated()
 	l.Closing = s.Dismissed()
+	l.Drain = s.ExpectsRefusalAtStop()
 	return l
 }
 

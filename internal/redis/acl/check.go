@@ -72,6 +72,16 @@ func (u *User) Allows(r *Request) bool {
 	return why == Allowed
 }
 
+// MayRead reports whether a pattern of u allows reading a name. Listings omit the other names. u may be nil.
+func (u *User) MayRead(name []byte) bool {
+	return u.Allows(&Request{Always: true, Keys: []Key{{Name: name, Need: Read}}})
+}
+
+// MayReadAll reports whether one pattern of u allows reading every name with a prefix. u may be nil.
+func (u *User) MayReadAll(prefix []byte) bool {
+	return u.Allows(&Request{Always: true, Keys: []Key{{Name: prefix, Need: Read, Span: true}}})
+}
+
 func (s *selector) check(r *Request) (Verdict, int) {
 	if !r.Always && !s.allows(r.Command, r.First) {
 		return ByCommand, 0

@@ -9,9 +9,9 @@ import (
 const errDenied = "DENIED Redis is running in protected mode because protected mode is enabled " +
 	"and no password is set for the default user. " +
 	"In this mode connections are only accepted from the loopback interface. To connect from other hosts, do one of the following: " +
-	"1) Set requirepass, or run ACL SETUSER default resetpass '>password' on the server's host. " +
+	"1) Set requirepass (KAHUNA_REQUIREPASS), or run ACL SETUSER default resetpass '>password' on the server's host. " +
 	"2) Create users with ACL SETUSER and disable the default user. " +
-	"3) Set protected-mode = false, if only trusted clients can reach the server."
+	"3) Set protected-mode = false (KAHUNA_PROTECTED_MODE=false), if only trusted clients can reach the server."
 
 // errNoUsers is the reply of a node that is still joining. Clients retry after LOADING.
 const errNoUsers = "LOADING this node has not joined a cluster yet; see /readyz on the admin port"

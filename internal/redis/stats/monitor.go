@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kahuna/internal/redis/acl"
 )
 
 // Monitors is the set of clients in MONITOR mode. While it is empty, it costs each command one
@@ -14,15 +16,15 @@ import (
 type Monitors struct {
 	n   atomic.Int32
 	mu  sync.Mutex // guards all
-	all map[int64]func(line string)
+	all map[int64]func(line string, sender *acl.Entry)
 }
 
 // Add registers a client. send receives each line and must not block.
-func (m *Monitors) Add(clientID int64, send func(line string)) {
+func (m *Monitors) Add(clientID int64, send func(line string, sender *acl.Entry)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.all == nil {
-		m.all = map[int64]func(string){}
+		m.all = map[int64]func(string, *acl.Entry){}
 	}
 	m.all[clientID] = send
 	m.n.Store(int32(len(m.all)))
@@ -40,7 +42,7 @@ func (m *Monitors) Remove(clientID int64) {
 func (m *Monitors) Active() bool { return m.n.Load() > 0 }
 
 // Feed sends a redacted command line to all monitors. from is the client's address, or "lua".
-func (m *Monitors) Feed(now time.Time, db int, from string, args [][]byte) {
+func (m *Monitors) Feed(now time.Time, db int, sender *acl.Entry, from string, args [][]byte) {
 	line := fmt.Appendf(nil, "%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, from)
 	for _, a := range redact(args) {
 		line = appendQuoted(append(line, ' '), a)
@@ -49,7 +51,7 @@ func (m *Monitors) Feed(now time.Time, db int, from string, args [][]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, send := range m.all {
-		send(text)
+		send(text, sender)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/recent"
+	"kahuna/internal/redis/acl"
 )
 
 // Limits of the command line in an entry, as in Redis.
@@ -30,6 +31,7 @@ type SlowEntry struct {
 	Args       [][]byte
 	Addr       string
 	ClientName string
+	User       *acl.Entry
 }
 
 // MaxSlowLogLen is the upper bound of the setting slowlog-max-len.
