@@ -1,7 +1,7 @@
 # A minimal image with one static binary, run by an unprivileged user.
 #
 #   docker build --build-arg COMMIT="$(git rev-parse HEAD)" -t kahuna .
-#   docker run -p 127.0.0.1:6379:6379 -v kahuna:/data kahuna
+#   docker run -e KAHUNA_REQUIREPASS="$KAHUNA_PASSWORD" -p 127.0.0.1:6379:6379 -v kahuna:/data kahuna
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -28,13 +28,12 @@ COPY --from=build /out/kahuna /kahuna
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 WORKDIR /data
-# Clients connect from outside the container, and protected mode would reject them all. Publish the
-# port only to loopback, as above, or set KAHUNA_REQUIREPASS. Set KAHUNA_PEER_LISTEN for a cluster.
+# Clients connect from outside the container, so the node refuses them until it has KAHUNA_REQUIREPASS,
+# or KAHUNA_PROTECTED_MODE=false. Set KAHUNA_PEER_LISTEN for a cluster.
 ENV KAHUNA_DATA_DIR=/data \
     KAHUNA_LISTEN=0.0.0.0:6379 \
     KAHUNA_CLUSTER_LISTEN=0.0.0.0:6380 \
     KAHUNA_ADMIN_LISTEN=0.0.0.0:6382 \
-    KAHUNA_PROTECTED_MODE=false \
     KAHUNA_LOG_FORMAT=json
 VOLUME /data
 EXPOSE 6379 6380 6381 6382

@@ -109,6 +109,8 @@ func TestDocumentedBackupAndRestore(t *testing.T) {
 		"head -c -1 sunday.kahuna | kahuna backup verify -":                       "truncated",
 		"kahuna restore sunday.kahuna monday.kahuna --data-dir new --to-time -1h": "before the full backup",
 		"kahuna restore sunday.kahuna --data-dir new --sequence-skip -1":          "not a number of values",
+		"kahuna restore sunday.kahuna --data-dir new":                             "Pass --sequence-skip N",
+		"cat sunday.kahuna | kahuna restore - --data-dir new":                     "Pass --sequence-skip N",
 	} {
 		if out, err := sh.Try(script); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %q; want a failure with %q", script, err, out, want)
@@ -119,9 +121,6 @@ func TestDocumentedBackupAndRestore(t *testing.T) {
 	}
 	s.Kill()
 
-	if out := sh.Run("kahuna restore sunday.kahuna --data-dir unskipped"); !strings.Contains(out, "warning: sequences will repeat") {
-		t.Errorf("without --sequence-skip, the output is %q", out)
-	}
 	if out := sh.Run(restore[0]); strings.Count(out, "warning") != 1 || !strings.Contains(out, "warning: locks") {
 		t.Errorf("with --sequence-skip, the output is %q", out)
 	}
@@ -184,6 +183,7 @@ func TestDocumentedRecovery(t *testing.T) {
 	for script, want := range map[string]string{
 		"kahuna recover /mnt/node1 --data-dir /mnt/node1/new": "must not change",
 		"kahuna recover /mnt --data-dir new":                  "not a data directory",
+		"kahuna recover /mnt/node1 /mnt/node2 --data-dir new": "Pass --sequence-skip N",
 	} {
 		if out, err := sh.Try(script); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %q; want a failure with %q", script, err, out, want)

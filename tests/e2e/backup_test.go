@@ -38,6 +38,7 @@ func TestBackupAndRestore(t *testing.T) {
 		{[]string{second}, 1, "list that backup's file first"},
 		{[]string{filepath.Join(dir, "none")}, 1, "no such file"},
 		{nil, 64, "missing backup file"},
+		{[]string{first, second}, 64, "Pass --sequence-skip N"},
 	} {
 		if code, _, says := command(t, append([]string{"restore", "--data-dir", fresh}, bad.args...)...); code != bad.code || !strings.Contains(says, bad.says) {
 			t.Errorf("restore %q: exit code %d, %q", bad.args, code, says)
@@ -46,7 +47,7 @@ func TestBackupAndRestore(t *testing.T) {
 	if left, _ := os.ReadDir(filepath.Dir(fresh)); len(left) > 0 {
 		t.Errorf("failures have left %v", left)
 	}
-	if code, out, says := command(t, "restore", first, second, "--data-dir", fresh, "--replication-factor", "5"); code != 0 || !strings.HasPrefix(out, "2 keys, 1 sequences and 1 locks are in ") ||
+	if code, out, says := command(t, "restore", first, second, "--sequence-skip", "0", "--data-dir", fresh, "--replication-factor", "5"); code != 0 || !strings.HasPrefix(out, "2 keys, 1 sequences and 1 locks are in ") ||
 		!strings.Contains(says, `had leader-zones = "east"`) || !strings.Contains(says, `had replication-factor = "3"`) {
 		t.Fatalf("restore: exit code %d, %q, %q", code, out, says)
 	}
@@ -57,7 +58,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	before, err := os.Stat(there)
-	if code, _, says := command(t, "restore", first, "--data-dir", there); code != 0 || err != nil {
+	if code, _, says := command(t, "restore", first, "--sequence-skip", "0", "--data-dir", there); code != 0 || err != nil {
 		t.Errorf("restore to a directory that is there: exit code %d, %q, %v", code, says, err)
 	}
 	if after, err := os.Stat(there); err != nil || !os.SameFile(before, after) {

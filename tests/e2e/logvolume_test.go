@@ -114,10 +114,13 @@ func TestLogVolumeProcedures(t *testing.T) {
 	counts("2")
 	sh.Run("umount DATA/log")
 	refuses("the Raft log is missing")
-	if out := sh.Run("kahuna recover DATA --data-dir store-only"); !strings.Contains(out, "has no log") {
+	if out, err := sh.Try("kahuna recover DATA --data-dir store-only"); err == nil || !strings.Contains(out, "mount the log volume") {
+		t.Errorf("recover accepts a log volume that is not mounted: %s", out)
+	}
+	if out := sh.Run("kahuna recover DATA --data-dir store-only --allow-missing-ranges"); !strings.Contains(out, "has no log") {
 		t.Errorf("recover does not report the missing log: %s", out)
 	}
-	if out, err := sh.Try("rmdir DATA/log; kahuna recover DATA --data-dir wrong"); err == nil || !strings.Contains(out, "create an empty directory") {
+	if out, err := sh.Try("rmdir DATA/log; kahuna recover DATA --data-dir wrong"); err == nil || !strings.Contains(out, "provide an empty directory") {
 		t.Errorf("recover without a log directory gives no advice: %s", out)
 	}
 	sh.Run("cp -a outdated DATA/log")

@@ -233,9 +233,9 @@ func TestConfiguredPasswordBesideAStoredUser(t *testing.T) {
 
 	writeFile(t, file, "first")
 	_ = h.Signal(syscall.SIGHUP)
-	h.awaitLog("a former password")
+	h.awaitLog("but a former one")
 	h.expectPasswords("set", "first")
 	for range 2 {
-		h.spawn().expectExit("a former password")
+		h.spawn().expectExit("but a former one")
 	}
 }

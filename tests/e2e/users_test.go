@@ -9,8 +9,10 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"io"
 	"math/big"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -89,7 +91,7 @@ func denied(t *testing.T, err error, prefix string) {
 	}
 }
 
-// TestTLS checks TLS on one listener only, then client certificates, and then replacing the
+// TestTLS checks TLS on the client ports, then client certificates, and then replacing the
 // server's certificate at run time.
 func TestTLS(t *testing.T) {
 	t.Parallel()
@@ -110,7 +112,7 @@ func TestTLS(t *testing.T) {
 	files := []string{"--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", issuer}
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append([]string{"--listen-tls", "--sentinel-listen", "127.0.0.1:0"}, files...)})
 	plain := &tls.Config{RootCAs: ca.pool}
-	if err := errors.Join(ask(s.Listen, plain), ask(s.ClusterListen, nil)); err != nil {
+	if err := errors.Join(ask(s.Listen, plain), ask(s.ClusterListen, plain)); err != nil {
 		t.Error(err)
 	}
 	sentinels := regexp.MustCompile(`"sentinel-listen":"(.*?)"`).FindStringSubmatch(s.Log())[1:]
@@ -118,7 +120,7 @@ func TestTLS(t *testing.T) {
 	if err := errors.Join(failover.Get(ctx, "k").Err(), failover.Close()); err != nil {
 		t.Errorf("through the Sentinel port: %v", err)
 	}
-	if ask(s.Listen, nil) == nil || ask(s.Listen, &tls.Config{}) == nil {
+	if ask(s.Listen, nil) == nil || ask(s.ClusterListen, nil) == nil || ask(s.Listen, &tls.Config{}) == nil {
 		t.Error("a client was served without TLS, or trusts anybody")
 	}
 	s.Kill()
@@ -197,6 +199,41 @@ func (a *authority) write(t *testing.T, certFile, keyFile string, serial int64) 
 	for name, block := range map[string]*pem.Block{certFile: {Type: "CERTIFICATE", Bytes: der}, keyFile: {Type: "PRIVATE KEY", Bytes: raw}} {
 		if err := os.WriteFile(name, pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestConsoleTakesNoPlainPasswordBesideListenTLS(t *testing.T) {
+	t.Parallel()
+	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
+	newAuthority(t).write(t, cert, key, 10)
+	args := []string{"--listen-tls", "--tls-cert-file", cert, "--tls-key-file", key, "--requirepass", "p", "--cluster-listen-tls=false"}
+	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: args})
+	if r := do(t, connect(t, s.ClusterListen), "AUTH", "p"); r.Err() != "" {
+		t.Errorf("the cluster port has ignored its own setting: %s", r)
+	}
+	for _, c := range []struct {
+		method, path, host, proto string
+		want                      int
+	}{
+		{"GET", "/ui/login", "localhost", "", 200},
+		{"GET", "/ui/login", "kahuna.example", "https", 200},
+		{"GET", "/ui/login", "kahuna.example", "http", 403},
+		{"GET", "/ui/login", "kahuna.example", "", 403},
+		{"POST", "/ui/login", "kahuna.example", "", 403},
+		{"GET", "/readyz", "kahuna.example", "", 200},
+		{"GET", "/metrics", "kahuna.example", "", 200},
+	} {
+		request, _ := http.NewRequestWithContext(t.Context(), c.method, "http://"+s.Admin+c.path, nil)
+		request.Host, request.Header["X-Forwarded-Proto"] = c.host, []string{c.proto}
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		response.Body.Close()
+		if response.StatusCode != c.want || c.want == 403 && !strings.Contains(string(body), "needs HTTPS") {
+			t.Errorf("%+v: status %d", c, response.StatusCode)
 		}
 	}
 }

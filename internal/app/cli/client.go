@@ -78,7 +78,11 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action action
 			}
 			args, err := parseInterspersed(set, args)
 			if errors.Is(err, flag.ErrHelp) {
-				return cli.ShowSubcommandHelp(c)
+				if err := cli.ShowSubcommandHelp(c); err != nil || len(args) == 0 {
+					return err
+				}
+				// The flag may have been meant as a value, so a script must not go on.
+				return usage(errors.New("printed the help instead of running the command; put -- before a value such as -h"))
 			}
 			parsed := cli.NewContext(c.App, set, c)
 			parsed.Command = c.Command
@@ -126,7 +130,7 @@ func counted(least, most int, action action) action {
 func parseInterspersed(set *flag.FlagSet, args []string) (others []string, err error) {
 	for {
 		if err := set.Parse(args); err != nil {
-			return nil, err
+			return others, err
 		}
 		if set.NArg() == 0 {
 			return others, nil

@@ -24,8 +24,42 @@ import (
 // gets from the cluster port.
 const libraryName = "kahuna-cli"
 
-// variable returns the environment's value for a flag, or "".
-func (c *invocation) variable(flag string) string { return c.getenv(config.EnvName(flag)) }
+// variable returns the environment's value for a flag. It returns "" if there is none, or if another flag overrides it.
+func (c *invocation) variable(flag string) string {
+	value := c.getenv(config.EnvName(flag))
+	if value == "" || c.overrides(flag) {
+		return ""
+	}
+	return value
+}
+
+// overrides reports whether the command line decides by another flag what the variable of a flag would.
+func (c *invocation) overrides(flag string) bool {
+	switch flag {
+	case "addr":
+		return c.String("config") != "" || c.IsSet("listen")
+	case "password", "password-file": // The file has the password of the default user only.
+		if c.String("config") == "" || c.option("user") != "" {
+			return false
+		}
+		own, err := c.ownServer(passwordKeys...)
+		return err == nil && own.RequirePass != ""
+	case "source-password-file":
+		return c.IsSet("source-password")
+	case "tls-ca", "tls-cert":
+		return c.IsSet("tls") && !c.Bool("tls")
+	}
+	return false
+}
+
+// checkOverriddenURL refuses to leave the database that an overridden KAHUNA_ADDR names, because the flag names none.
+func (c *invocation) checkOverriddenURL() error {
+	_, url, _ := parseAddresses(c.getenv(config.EnvName("addr")))
+	if c.option("addr") != "" || c.option("db") != "" || strings.Trim(url.db, "0") == "" {
+		return nil
+	}
+	return usage(fmt.Errorf("--config overrides KAHUNA_ADDR, whose URL names database %s; pass --db, or --addr to use that URL", url.db))
+}
 
 // getenv returns the value of an environment variable, or "".
 func (c *invocation) getenv(name string) string {
@@ -73,6 +107,9 @@ func (c *invocation) optionOr(flag, fromURL string) string {
 // variables. Without an address, the client connects to the server that shares its environment.
 func (c *invocation) baseOptions() (o client.Options, err error) {
 	o.LibraryName = libraryName
+	if err := c.checkOverriddenURL(); err != nil {
+		return o, err
+	}
 	var url access
 	o.Addrs, url, err = parseAddresses(c.option("addr"))
 	if err != nil {
@@ -270,7 +307,9 @@ func (c *invocation) ownServer(more ...string) (*config.Config, error) {
 	})
 	flag := func(key string) (string, bool) { return c.String(key), slices.Contains(keys, key) && c.IsSet(key) }
 	otherSecret := func(s config.Setting) bool { return s.Secret() && !slices.Contains(keys, s.Key) }
-	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: c.readOnce, Partial: true, Ignore: otherSecret})
+	// A probe checks the server of its environment, whose variables override its file.
+	fileWins := c.String("config") != "" && c.Command.Name != "ping"
+	return config.Load(config.Sources{Flag: flag, Environ: environ, ReadFile: c.readOnce, Partial: true, Ignore: otherSecret, FileWins: fileWins})
 }
 
 // readOnce returns what its first successful call has read from a file, which may be a pipe.

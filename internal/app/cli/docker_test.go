@@ -69,6 +69,9 @@ func TestDockerfileSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if !cfg.ProtectedMode {
+		t.Error("the image admits clients without a password")
+	}
 	text := strings.Join(instructions(t), "\n")
 	for _, want := range []string{"VOLUME " + cfg.DataDir, "STOPSIGNAL SIGTERM", `CMD ["/kahuna", "ping", "--ready"]`, "USER 65532:65532", "CGO_ENABLED=0"} {
 		if !strings.Contains(text, want) {

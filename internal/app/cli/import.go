@@ -28,12 +28,12 @@ import (
 const importDescription = `Copies strings, hashes, lists, sets, sorted sets and streams with their expiry times from the Redis or
 Valkey server at the URL into the Kahuna server at --addr. Given a node of a cluster, it copies all masters.
 Each key replaces the key of the same name, so an import can be run again. Keys that Kahuna cannot hold,
-such as those of other types, are skipped and counted.
+such as those of other types, are skipped and counted, and fail the import unless --allow-skipped is given.
 
 Without /DB, every database is copied into the one with the same number. With /DB, only that one is
 copied, into --db if given.
 
-Exit codes: 0 every key that Kahuna can hold was copied; 1 interrupted or incomplete, or the source evicts keys
+Exit codes: 0 every key was copied exactly; 1 interrupted or incomplete, or the source evicts keys
 or is a Sentinel or a stale replica; 64 invalid command line; 65 rejected by a server; 69 or 74 a server did
 not respond; 77 permission denied.`
 
@@ -57,6 +57,7 @@ func importSourceFlags() []cli.Flag {
 func importCommand() *cli.Command {
 	flags := slices.Concat(importSourceFlags(), []cli.Flag{
 		&cli.BoolFlag{Name: "one-shard", Usage: "copy only the given master of a cluster, for example if the addresses that the others announce are not reachable"},
+		&cli.BoolFlag{Name: "allow-skipped", Usage: "succeed although keys that Kahuna cannot hold were skipped, or collections are inexact"},
 		&cli.BoolFlag{Name: "allow-evictions", Usage: "continue if the source evicts keys or has no free memory; for a cache that may lose keys"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to retry one request", Value: time.Minute}, jsonFlag(),
 	}, clientFlags())
@@ -76,7 +77,7 @@ func importOptions(c *invocation, url string) (o importer.Options, err error) {
 		return o, err
 	}
 	o.Timeout, o.OneShard = c.Duration("timeout"), c.Bool("one-shard")
-	o.AllowEvictions = c.Bool("allow-evictions")
+	o.AllowEvictions, o.AllowSkipped = c.Bool("allow-evictions"), c.Bool("allow-skipped")
 	_, target, _ := parseAddresses(c.option("addr")) // clientOptions has reported any error
 	targetNamed := c.option("db") != "" || target.db != ""
 	switch {

@@ -73,41 +73,45 @@ func kvGet(c *session) error {
 	return c.print(lines, versionObject(r, c.args[0], value))
 }
 
-// texts flattens a value: a string, the elements of a list or set, or the pairs of a hash or sorted
-// set.
-func texts(value *client.Reply) []string {
-	if value.Kind != '*' && value.Kind != '~' && value.Kind != '%' {
+// texts flattens a value: a string, the elements of a list or set, the pairs of a hash or sorted
+// set, or the ID and the pairs of each entry of a stream.
+func texts(value *client.Reply) (all []string) {
+	if !isAggregate(value) {
 		return []string{value.Text}
 	}
-	all := make([]string, len(value.Parts))
 	for i := range value.Parts {
-		all[i] = value.Parts[i].Text
+		all = append(all, texts(&value.Parts[i])...)
 	}
 	return all
+}
+
+// valueJSON returns the JSON form of a value, with encode applied to each string.
+func valueJSON(value *client.Reply, encode func(string) string) any {
+	switch {
+	case value.Kind == '%':
+		fields := map[string]any{}
+		for pair := range slices.Chunk(value.Parts, 2) {
+			fields[encode(pair[0].Text)] = valueJSON(&pair[1], encode)
+		}
+		return fields
+	case isAggregate(value):
+		parts := make([]any, len(value.Parts))
+		for i := range value.Parts {
+			parts[i] = valueJSON(&value.Parts[i], encode)
+		}
+		return parts
+	}
+	return encode(value.Text)
 }
 
 // versionObject returns the JSON form of a key version. A value that is not valid UTF-8 is encoded
 // in base64.
 func versionObject(r *client.Reply, key string, value *client.Reply) map[string]any {
-	name, all := "value", texts(value)
-	if slices.ContainsFunc(all, func(text string) bool { return !utf8.ValidString(text) }) {
-		name = "value-base64"
-		for i, text := range all {
-			all[i] = base64.StdEncoding.EncodeToString([]byte(text))
-		}
+	name, encode := "value", func(text string) string { return text }
+	if slices.ContainsFunc(texts(value), func(text string) bool { return !utf8.ValidString(text) }) {
+		name, encode = "value-base64", func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	}
-	object := map[string]any{"key": key, name: all}
-	switch value.Kind {
-	case '*', '~':
-	case '%':
-		fields := map[string]string{}
-		for pair := range slices.Chunk(all, 2) {
-			fields[pair[0]] = pair[1]
-		}
-		object[name] = fields
-	default:
-		object[name] = all[0]
-	}
+	object := map[string]any{"key": key, name: valueJSON(value, encode)}
 	for _, name := range []string{"revision", "timestamp", "ttl-ms"} {
 		if f := r.Field(name); f != nil {
 			object[name] = plain(f)
@@ -170,6 +174,9 @@ func valueOf(args []string) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(os.Stdin, stdinBytesMax+1))
 	if err == nil && len(b) > stdinBytesMax {
 		err = usage(fmt.Errorf("the value is larger than %d bytes", stdinBytesMax))
+	}
+	if err == nil && len(b) == 0 { // as from an unset shell variable, or a producer that has failed
+		err = usage(errors.New(`there is no VALUE, and standard input is empty; nothing was changed. To store the empty string, pass ""`))
 	}
 	return string(b), err
 }

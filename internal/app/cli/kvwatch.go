@@ -19,13 +19,16 @@ import (
 // watchBlock is how long each KCHANGES request of kv watch blocks.
 const watchBlock = 30 * time.Second
 
+// omittedValue stands for the value of a write that the server does not send: a replaced one of a NOREV key, or a large collection.
+const omittedValue = "(omitted)"
+
 func kvWatchCommand() *cli.Command {
-	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion)", 1, 1, kvWatch,
+	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion, and "+omittedValue+" if the server sends none)", 1, 1, kvWatch,
 		&cli.StringFlag{Name: "since", Usage: "start after this time: " + config.TimeForms, DefaultText: "now"},
 		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes and the rest of the last one's transaction", DefaultText: "unlimited"},
 		&cli.BoolFlag{Name: "initial", Usage: "first print the keys that exist at the start; --count does not include them"},
 		&cli.BoolFlag{Name: "exact", Usage: "watch only the key named PREFIX"},
-		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values"},
+		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values; with --meta, a deletion still differs from a write"},
 		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"})
 }
 
@@ -174,6 +177,7 @@ func printChange(c *session, escape escaper, e changeEntry) error {
 	switch {
 	case e.value == nil && c.Bool("keys-only"):
 	case e.value == nil:
+		line += "\t" + omittedValue
 		object["kept"] = false
 	case e.value.Nil():
 		object["deleted"] = true

@@ -61,7 +61,7 @@ func pingReady(c *invocation) error {
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	configured := own.File != "" || own.AdminListen != config.Default().AdminListen
+	configured := own.File != "" || own.Given("admin-listen")
 	if c.IsSet("addr") || c.variable("addr") != "" && !configured {
 		return connected(requestTimestamp)(c)
 	}

@@ -63,7 +63,7 @@ func sourceFlags() []cli.Flag {
 // newClusterFlags returns the flags of the commands that create a data directory.
 func newClusterFlags() []cli.Flag {
 	return append(settingFlags("config", "data-dir", "node-name", "partitions", "replication-factor", "memory-bytes-max"),
-		&cli.StringFlag{Name: "sequence-skip", DefaultText: "none, with a warning",
+		&cli.StringFlag{Name: "sequence-skip", DefaultText: "required if there are sequences",
 			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"},
 		&cli.BoolFlag{Name: "reset-clock", Usage: "start cluster time at this machine's clock, even if the old cluster was ahead of it; timestamps and fencing tokens then fall"})
 }
@@ -81,7 +81,7 @@ func verifyCommand() *cli.Command {
 }
 
 func recoverCommand() *cli.Command {
-	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty, or if its replica has lost records"},
+	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty, or if a replica has lost records or its log"},
 		&cli.BoolFlag{Name: "whole-transactions", Usage: "drop all writes after the end of a range that the report calls UNVERIFIED"})
 	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, recoverDirectories)
 	command.Description = recoverDescription
@@ -223,7 +223,7 @@ func loadOptions(c *invocation, doing string) (o backup.LoadOptions, err error) 
 			return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
 		}
 	}
-	o.ResetClock = c.Bool("reset-clock")
+	o.RefuseSequences, o.ResetClock = !c.IsSet("sequence-skip"), c.Bool("reset-clock")
 	due := everySecond()
 	o.Progress = func(at backup.Progress) {
 		switch {
@@ -251,7 +251,7 @@ func restore(c *invocation) error {
 		load.At = at
 		done, err := daemon.Restore(ctx, *cfg, chain, load, log)
 		if err != nil {
-			return err
+			return explainSequences(err)
 		}
 		passToOwner(c, cfg.DataDir)
 		last := chain.Last()
@@ -265,7 +265,6 @@ func restore(c *invocation) error {
 		}
 		c.warn("locks that the old cluster granted after %s are free again, although their holders may still be working. "+
 			"Stop the old cluster and its clients, and wait for the longest lease before clients connect", archive.FormatTime(cmp.Or(at, last.ID)))
-		warnOfSequences(c, done, "after "+archive.FormatTime(last.ID))
 		return printNewCluster(c, cfg, done)
 	})
 }
@@ -285,23 +284,21 @@ func recoverDirectories(c *invocation) error {
 		if errors.Is(err, recovery.ErrMissing) {
 			return fmt.Errorf("%w; add a directory that has it, or pass --allow-missing-ranges to continue without its data", err)
 		} else if err != nil {
-			return err
+			return explainSequences(err)
 		}
 		passToOwner(c, cfg.DataDir)
 		fmt.Fprintln(c.out, escaper(text.Escape).join(report.Lines, "\n"))
-		if !report.Lossless {
-			warnOfSequences(c, done, "in lost writes")
-		}
 		return printNewCluster(c, cfg, done)
 	})
 }
 
-// warnOfSequences warns that the sequences may repeat the numbers issued at a time.
-func warnOfSequences(c *invocation, done daemon.Restored, issued string) {
-	if done.Sequences > 0 && !c.IsSet("sequence-skip") {
-		c.warn("sequences will repeat the numbers that the old cluster issued %s. Run this command again with --sequence-skip N, "+
-			"where N exceeds how many any sequence issued, or advance them with SEQSET before clients connect", issued)
+// explainSequences adds the remedy to backup.ErrSequences, and returns other errors unchanged.
+func explainSequences(err error) error {
+	if !errors.Is(err, backup.ErrSequences) {
+		return err
 	}
+	return usage(fmt.Errorf("%w, which would repeat the last numbers of the old cluster; nothing was changed. Pass --sequence-skip N, "+
+		"where N exceeds how many numbers any sequence has issued since, or 0 if none has issued any", err))
 }
 
 // printNewCluster prints the content of a new data directory.

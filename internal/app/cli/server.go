@@ -95,7 +95,12 @@ func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load fun
 			continue
 		}
 		message := "ignoring unknown environment variable"
-		if near := config.Closest(name[len(config.EnvPrefix):]); near != "" {
+		near := config.Closest(name[len(config.EnvPrefix):])
+		if s, known := config.ByKey()[near]; known && s.Secret() && !cfg.Given(s.Key) {
+			return exit.With(exit.Config, fmt.Errorf("the environment variable %s is unknown, so the node would run without %s; did you mean %s?",
+				name, s.Key, config.EnvName(near)))
+		}
+		if near != "" {
 			message += "; did you mean " + config.EnvName(near) + "?"
 		}
 		log.Warn().Str("variable", name).Msg(message)

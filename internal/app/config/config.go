@@ -175,6 +175,9 @@ func (c *Config) validateTLS() error {
 	if c.TLSAuthClients != TLSClientsNo && c.TLSCACertFile == "" {
 		return fmt.Errorf("tls-auth-clients = %q: needs tls-ca-cert-file to verify client certificates", c.TLSAuthClients)
 	}
+	if c.TLSAuthClients != TLSClientsNo && !c.ServesTLS() {
+		return fmt.Errorf("tls-auth-clients = %q: no port uses TLS, so no client needs a certificate; set listen-tls", c.TLSAuthClients)
+	}
 	if c.TLSAuthClientsUser != TLSUserOff && c.TLSAuthClients == TLSClientsNo {
 		return fmt.Errorf("tls-auth-clients-user = %q: needs client certificates; set tls-auth-clients to yes or optional", c.TLSAuthClientsUser)
 	}

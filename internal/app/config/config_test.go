@@ -111,6 +111,9 @@ func TestThreeWaysMeanTheSame(t *testing.T) {
 		if s.Key == "tls-auth-clients-user" {
 			roomy += "tls-auth-clients = \"yes\"\n"
 		}
+		if strings.HasPrefix(s.Key, "tls-auth-clients") {
+			roomy += "listen-tls = true\n"
+		}
 		for _, needed := range []string{"tls-cert-file", "tls-key-file", "tls-ca-cert-file"} {
 			if needed != s.Key {
 				roomy += needed + " = \"a\"\n"
@@ -275,5 +278,14 @@ func TestMissingFile(t *testing.T) {
 		ReadFile: os.ReadFile})
 	if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "none.toml") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestClusterPortFollowsListenTLS(t *testing.T) {
+	for setting, want := range map[string]bool{"": true, "cluster-listen-tls = false": false} {
+		c, err := Load(given(map[string]string{"config": "k.toml", "listen-tls": "true", "tls-cert-file": "a", "tls-key-file": "a"}, nil, setting))
+		if err != nil || c.ClusterTLS != want {
+			t.Errorf("with %q: %v", setting, err)
+		}
 	}
 }

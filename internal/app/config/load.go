@@ -21,6 +21,8 @@ type Sources struct {
 	// Partial is set by a client that needs only the server's addresses, and lacks some of its flags
 	// and variables. Load then does not check the settings against each other.
 	Partial bool
+	// FileWins makes the file override the environment.
+	FileWins bool
 	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
 	Ignore func(Setting) bool
 }
@@ -32,6 +34,9 @@ func Load(from Sources) (*Config, error) {
 	settings := flatten(table(c))
 	if err := c.read(settings, from); err != nil {
 		return nil, err
+	}
+	if !c.Given("cluster-listen-tls") {
+		c.ClusterTLS = c.ListenTLS
 	}
 	if from.Partial {
 		return c, nil
@@ -71,12 +76,19 @@ func (c *Config) read(settings []Setting, from Sources) error {
 		}
 		file, wrong = parseFile(known, c.File, data)
 	}
-	for _, source := range [][]assignment{file, env, flags} {
+	sources := [][]assignment{file, env, flags}
+	if from.FileWins {
+		sources = [][]assignment{env, file, flags}
+	}
+	for _, source := range sources {
 		if from.Ignore != nil {
 			source = slices.DeleteFunc(source, func(a assignment) bool { return from.Ignore(known[a.key]) })
 		}
 		wrong = append(wrong, apply(known, source, from.ReadFile)...)
 		for _, a := range source {
+			if s := known[a.key]; s.Secret() && a.text == "" && c.Given(s.Key) { // as from an unset shell variable
+				wrong = append(wrong, errorAt(a.where, errors.New("it is empty, which would turn off the secret in the file or the environment; remove one of the two")))
+			}
 			c.noteGiven(known[a.key].Key, a)
 		}
 	}

@@ -98,16 +98,16 @@ func listeners(c *Config) []Setting {
 func security(c *Config) []Setting {
 	return []Setting{
 		{Key: "requirepass", value: secret(&c.RequirePass), Agreement: SameIfGiven,
-			Help: "Password of the default user. Rules stored in the cluster (ACL SETUSER default, CONFIG SET " +
-				"requirepass) take precedence. A flag is visible in the process list: prefer the file, the " +
+			Help: "Password of the default user. A new or changed value also replaces the passwords that ACL SETUSER default or " +
+				"CONFIG SET has stored. A flag is visible in the process list: prefer the file, the " +
 				"environment, or requirepass-file (KAHUNA_REQUIREPASS_FILE), which names a file with the password."},
 		{Key: "protected-mode", value: boolean(&c.ProtectedMode),
 			Help: "Accept only local clients while the default user has no password. If false, any client that can " +
 				"connect has full access."},
 		{Key: "listen-tls", value: boolean(&c.ListenTLS),
-			Help: "Require TLS on listen and sentinel-listen."},
+			Help: "Require TLS on listen and sentinel-listen. The console then refuses plain HTTP from other hosts."},
 		{Key: "cluster-listen-tls", value: boolean(&c.ClusterTLS),
-			Help: "Require TLS on cluster-listen."},
+			Help: "Require TLS on cluster-listen. If it is not set, it follows listen-tls."},
 		{Key: "admin-listen-tls", value: boolean(&c.AdminTLS),
 			Help: "Require TLS on admin-listen, for the console as well as for probes and metrics."},
 		{Key: "tls-cert-file", value: filePath(&c.TLSCertFile),
@@ -348,8 +348,7 @@ func clusterSettings(c *Config) []Setting {
 				"reserved for repairs."},
 		{Key: "cluster-secret-file", value: filePath(&c.ClusterSecretFile),
 			Help: "File with the secret that all nodes share, at least 16 bytes. Required if peer-listen is not on " +
-				"loopback and peer TLS is off. Authenticates nodes but does not encrypt or sign traffic: on " +
-				"untrusted networks use peer TLS."},
+				"loopback and peer TLS is off. The nodes authenticate each other with it, and encrypt their traffic."},
 		{Key: "cluster-secret-alternate-file", value: filePath(&c.ClusterSecretAlternateFile),
 			Help: "File with a second secret that other nodes may use while the secret is rotated. A missing file " +
 				"counts as none. The node reads both files again when they change."},

@@ -30,6 +30,11 @@ func (r *request) admit(public bool) error {
 			Hint: "The default user has no password, so the console serves only direct requests from a loopback address to " +
 				"localhost. Set requirepass, or create users and disable the default user, to allow other clients."}
 	}
+	if r.console.options.RequireTLS && r.exposed() {
+		return &problem{Status: http.StatusForbidden, Title: "The console needs HTTPS",
+			Hint: "This node has listen-tls, so it takes no password in plain text from another host. Set admin-listen-tls, " +
+				"use a proxy that sends X-Forwarded-Proto: https, or open the console as localhost."}
+	}
 	r.login = r.console.logins.find(r.http, r.Now)
 	r.CSRF = r.console.logins.formToken(r.login)
 	if r.http.Method == http.MethodPost && !hmac.Equal([]byte(r.http.PostForm.Get("csrf")), []byte(r.CSRF)) {
@@ -87,7 +92,7 @@ type loginForm struct {
 }
 
 func newLoginForm(r *request) *loginForm {
-	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: !r.secure() && !admin.IsLocal(r.http)}
+	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: r.exposed()}
 	// Browsers treat a backslash as a slash, and net/http would resolve "/ui/../".
 	if path, _, _ := strings.Cut(f.Next, "?"); !strings.HasPrefix(path, "/ui/") || strings.ContainsAny(path, `\.`) {
 		f.Next = "/ui/"
@@ -124,8 +129,12 @@ func logOut(r *request) (any, error) {
 
 // secure reports whether the browser uses TLS, possibly to a proxy.
 func (r *request) secure() bool {
-	return r.http.TLS != nil || r.http.Header.Get("X-Forwarded-Proto") == "https"
+	browser, _, _ := strings.Cut(r.http.Header.Get("X-Forwarded-Proto"), ",") // Further proxies append their own.
+	return r.http.TLS != nil || browser == "https"
 }
+
+// exposed reports whether the request has crossed the network unencrypted.
+func (r *request) exposed() bool { return !r.secure() && !admin.IsLocal(r.http) }
 
 func (r *request) setCookie(value string, seconds int) {
 	http.SetCookie(r.w, &http.Cookie{Name: r.console.logins.cookie, Value: value, Path: "/ui/", MaxAge: seconds,

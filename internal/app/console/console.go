@@ -46,6 +46,8 @@ type Options struct {
 	NodeID   string
 	NodeName string
 	Log      zerolog.Logger
+	// RequireTLS refuses plain requests from other hosts, so that no password crosses the network unencrypted.
+	RequireTLS bool
 }
 
 // Console is an http.Handler for the paths below /ui/.

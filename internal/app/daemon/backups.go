@@ -44,3 +44,13 @@ func (k *kahunaNode) backupHealth() health.Backup {
 	}
 	return h
 }
+
+// hasBackupKey reports whether any member has declared a backup-encryption-key.
+func (k *kahunaNode) hasBackupKey() bool {
+	for _, declared := range k.settings.Declared() {
+		if key := declared[backupKeySetting]; key != "" && key != fingerprint("") {
+			return true
+		}
+	}
+	return false
+}

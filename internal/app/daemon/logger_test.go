@@ -74,9 +74,10 @@ func TestWarnings(t *testing.T) {
 	}
 	cfg.Listen, cfg.ClusterListen = ":6379", "localhost:1"
 	warnOfExposure(cfg, zerolog.New(&b))
-	if b.Len() != 0 {
+	if !strings.Contains(b.String(), "are refused") || !strings.Contains(b.String(), "KAHUNA_PROTECTED_MODE=false") {
 		t.Errorf("in protected mode warned of %s", b.String())
 	}
+	b.Reset()
 	cfg.ProtectedMode = false
 	warnOfExposure(cfg, zerolog.New(&b))
 	if got := b.String(); !strings.Contains(got, `"listen":":6379"`) || strings.Contains(got, "cluster") {

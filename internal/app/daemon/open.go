@@ -87,7 +87,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.startCoordinator()
 	k.backups = backup.NewScheduler(backup.Options{
 		Node: n, NodeName: nodeName(cfg), DataDir: cfg.DataDir, Meta: backupMeta,
-		EncryptionKey: cfg.BackupEncryptionKey, Logger: log,
+		EncryptionKey: cfg.BackupEncryptionKey, MustEncrypt: k.hasBackupKey, Logger: log,
 	}, plan)
 	k.backups.Remote = k.remoteBackupPlan
 	handler := commands.NewHandler(k.handlerOptions(ports, level))
@@ -99,7 +99,9 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	})
 	k.background(k.backups.Run)
 	k.background(n.Membership().WatchForeign)
-	k.console = console.New(console.Options{Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log})
+	k.console = console.New(console.Options{
+		Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log, RequireTLS: cfg.ListenTLS,
+	})
 	serving := cfg.Server
 	serving.Logger, serving.Gate, serving.ReservedClients = log, k.gate, reservedClients
 	if k.memory != nil {

@@ -337,3 +337,15 @@ func TestReloadAppliesSecretFiles(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeWithoutTheKeyMakesNoPlainBackup(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "backup")
+	simulate(t, configWith(t), 2, func(s *simulated) {
+		s.dial(1).do("BACKUP TO " + path + "1")
+		s.startWith(0, backupKeySetting, "0123456789abcdef")
+		s.dial(0).do("BACKUP TO " + path + "2")
+		if got := s.reply(1, "BACKUP TO "+path+"3"); !strings.Contains(got, "has no backup-encryption-key") {
+			t.Errorf("the node without the key replied %s", got)
+		}
+	})
+}

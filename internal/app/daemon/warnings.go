@@ -10,14 +10,19 @@ import (
 	"kahuna/internal/cluster/membership"
 )
 
-// warnOfExposure warns about client listeners that accept remote clients without a password.
+// warnOfExposure warns about client listeners beyond loopback without a password, which either refuse or admit everyone.
 func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
-	if cfg.ProtectedMode || cfg.RequirePass != "" {
+	if cfg.RequirePass != "" {
 		return
+	}
+	consequence := "any client that can connect has full access; set requirepass"
+	if cfg.ProtectedMode {
+		consequence = "clients on other hosts, or outside this container, are refused unless the cluster stores a password; " +
+			"set requirepass (KAHUNA_REQUIREPASS), or admit all with KAHUNA_PROTECTED_MODE=false"
 	}
 	for _, l := range listenAddresses(cfg)[:2] {
 		if !membership.Loopback(l.Text) {
-			log.Warn().Str(l.Key, l.Text).Msg("listening beyond loopback without a password: any client that can connect has full access; set requirepass")
+			log.Warn().Str(l.Key, l.Text).Msg("listening beyond loopback without a password: " + consequence)
 		}
 	}
 }

@@ -151,11 +151,14 @@ func (c *copier) supported(k *key) bool {
 
 // refused counts a key that was not copied because of an error reply.
 func (c *copier) refused(k *key, e *refusedError) {
-	if e.role == "source" && (strings.HasPrefix(e.text, "WRONGTYPE") || strings.HasPrefix(e.text, "ERR no such key")) {
+	switch {
+	case e.role == "source" && strings.HasPrefix(e.text, "WRONGTYPE"):
+		c.report.skip(reasonReplaced, k.name)
+	case e.role == "source" && strings.HasPrefix(e.text, "ERR no such key"):
 		c.report.skip(reasonGone, k.name)
-		return
+	default:
+		c.report.fail(fmt.Sprintf("the %s replied: %.200s", e.role, e.text), 1, k.name)
 	}
-	c.report.fail(fmt.Sprintf("the %s replied: %.200s", e.role, e.text), 1, k.name)
 }
 
 // measure sets replyBytes for the strings and the small collections among keys.

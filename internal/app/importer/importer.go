@@ -42,6 +42,8 @@ type Options struct {
 	OneShard bool
 	// AllowEvictions continues the import if the source evicts keys or has no free memory.
 	AllowEvictions bool
+	// AllowSkipped makes an import succeed although it has the losses of Report.Lost.
+	AllowSkipped bool
 	// Timeout is how long one request is retried.
 	Timeout time.Duration
 	// Progress is called often, with the report so far.
@@ -53,8 +55,8 @@ type Options struct {
 var (
 	// ErrSameServer is returned if an import would replace the keys that it reads.
 	ErrSameServer = errors.New("the source and the target are the same database; check the URL and --addr")
-	// ErrIncomplete is returned if an import has reached its end without some keys that Kahuna can
-	// hold. The report has the reasons.
+	// ErrIncomplete is returned if an import has reached its end without an exact copy of some
+	// keys. The report has the reasons.
 	ErrIncomplete = errors.New("the import is incomplete")
 	// errSourceChanged means that the scans so far may have missed keys.
 	errSourceChanged = errors.New("the source has changed")
@@ -71,6 +73,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		switch {
 		case err == nil && p.report.Failed > 0:
 			return p.report, fmt.Errorf("%w: %d keys are missing or inexact; remove the causes in the report and run it again", ErrIncomplete, p.report.Failed)
+		case err == nil && p.report.Lost() > 0 && !o.AllowSkipped:
+			return p.report, fmt.Errorf("%w: %d keys are missing or inexact; remove the causes in the report and run it again, "+
+				"or accept that with --allow-skipped", ErrIncomplete, p.report.Lost())
 		case !errors.Is(err, errSourceChanged):
 			return p.report, err
 		case number == passesMax:

@@ -328,3 +328,26 @@ func TestOneShardWithoutClusterCommands(t *testing.T) {
 		}
 	})
 }
+
+func TestSkippedKeyFailsTheImport(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*fakeServer)
+		lost    bool
+	}{
+		"another type":      {func(s *fakeServer) { on(s, "TYPE key0", "+module\r\n") }, true},
+		"an empty name":     {func(s *fakeServer) { s.strings[""] = "no name" }, true},
+		"fields expire":     {func(s *fakeServer) { s.info = "db0:keys=3,expires=0,subexpiry=1\r\n" }, true},
+		"deleted meanwhile": {func(s *fakeServer) { on(s, "TYPE key0", "+none\r\n") }, false},
+	} {
+		for _, allowed := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				from := newFake(1, 3)
+				c.prepare(from)
+				r := fakeNetwork{"source:1": from, "target:1": newFake(100, 0)}.run(t, Options{AllowSkipped: allowed})
+				if fails := c.lost && !allowed; errors.Is(r.err, ErrIncomplete) != fails || !fails && r.err != nil {
+					t.Errorf("%s, allowed %t: %v", name, allowed, r.err)
+				}
+			})
+		}
+	}
+}

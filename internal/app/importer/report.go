@@ -22,9 +22,10 @@ type Report struct {
 	Slots int
 }
 
-// Reasons for skipping a key that do not make an import incomplete.
+// Reasons for skipping a key that do not count as Failed.
 const (
-	reasonGone     = "expired, deleted or replaced during the import"
+	reasonGone     = "expired or deleted during the import"
+	reasonReplaced = "replaced by another type during the import"
 	reasonTooLarge = "a value is larger than value-bytes-max"
 	reasonName     = "the name is empty or larger than name-bytes-max"
 )
@@ -68,6 +69,18 @@ func (r *Report) Counts() (copied, skipped int64) {
 		skipped += keys.Count
 	}
 	return copied, skipped
+}
+
+// Lost returns how many keys of the source are missing from the target or differ there.
+func (r *Report) Lost() int64 {
+	_, lost := r.Counts()
+	if gone := r.Skipped[reasonGone]; gone != nil {
+		lost -= gone.Count
+	}
+	if hashes := r.Warnings[warningFieldExpiry]; hashes != nil {
+		lost += hashes.Count
+	}
+	return lost + r.Unstable.Count
 }
 
 // skip counts a key that is gone, or that Kahuna cannot hold with any settings.

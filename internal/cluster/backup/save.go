@@ -44,7 +44,9 @@ type Options struct {
 	DataDir       string               // A backup on the same disk stops at the disk's reserve.
 	Meta          archive.MetaSelector // If it is nil, no entry of the meta store is backed up.
 	EncryptionKey string               // If it is not empty, all backups are encrypted with it.
-	Logger        zerolog.Logger
+	// MustEncrypt, if not nil, reports whether another member has a key. A node without one then makes no backup.
+	MustEncrypt func() bool
+	Logger      zerolog.Logger
 }
 
 // Saver creates backups on this node.
@@ -75,6 +77,9 @@ func (s *Saver) encryptionKey() string {
 func (s *Saver) begin(ctx context.Context, kind jobKind, path string, since op.Timestamp) (j *job, err error) {
 	j = &job{saver: s, kind: kind, began: time.Now(), info: Info{Since: since, Path: path, Node: s.o.NodeName, Running: true, Scheduled: kind == toTarget}}
 	j.key = s.encryptionKey()
+	if j.key == "" && s.o.MustEncrypt != nil && s.o.MustEncrypt() {
+		return nil, fmt.Errorf("%w: node %s has no backup-encryption-key, but another node has one; set it there too, or use another node", ErrFile, s.o.NodeName)
+	}
 	if err := s.addJob(j); err != nil {
 		return nil, err
 	}

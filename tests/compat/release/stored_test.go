@@ -50,7 +50,7 @@ func testStoredData(t *testing.T, recorded string) {
 	}
 	t.Run("backups", func(t *testing.T) {
 		files, dir := unpack(t, recorded+"backups.tgz"), filepath.Join(t.TempDir(), "data")
-		if code, _ := run(t, "restore", filepath.Join(files, "full"), filepath.Join(files, "incremental"), "--data-dir", dir); code != 0 {
+		if code, _ := run(t, "restore", filepath.Join(files, "full"), filepath.Join(files, "incremental"), "--data-dir", dir, "--sequence-skip", "0"); code != 0 {
 			t.Fatalf("restore exited with %d", code)
 		}
 		checkStoredData(start(t, dir), recorded+"restored.txt", true)

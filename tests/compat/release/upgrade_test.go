@@ -25,6 +25,8 @@ type member struct {
 	client, peer string
 	admin, join  string
 	proc         *framework.Process
+	args         []string // further flags
+	password     string
 	manual       bool // whether a release, too, gets upgrade-finalize set to manual
 }
 
@@ -73,6 +75,7 @@ func (m *member) spawn(program string) {
 	const free = "127.0.0.1:0"
 	args := framework.ServerArgs(filepath.Join(m.dir, "data"), m.client, free, m.peer, m.admin)
 	args = append(args, "--node-name", m.name, "--partitions", "2", "--log-segment-bytes", "8388608")
+	args = append(args, m.args...)
 	if m.join != "" {
 		args = append(args, "--join", m.join)
 	}
@@ -121,6 +124,9 @@ func (m *member) await(want string, args ...string) {
 			return err
 		}
 		defer conn.Close()
+		if m.password != "" {
+			_, _ = conn.Do("AUTH", m.password) // The next reply shows a failure.
+		}
 		r, err := conn.Do(args...)
 		if err == nil && (!strings.Contains(r.Text+r.String(), want) || r.Err() != "" && !strings.HasPrefix(want, "ERR")) {
 			err = fmt.Errorf("%s: %q returned %s, want %q", m.name, args, r, want)

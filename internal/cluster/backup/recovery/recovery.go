@@ -40,7 +40,7 @@ type Options struct {
 	// Scratch is a directory for their copies, which Salvage creates and removes.
 	Scratch string
 	// AllowMissing leaves a range without a surviving replica empty instead of failing, and accepts a
-	// replica that has lost records.
+	// replica that has lost records or its log.
 	AllowMissing bool
 	// WholeTransactions drops all writes that could belong to an incomplete transaction, also without
 	// evidence that they do.
@@ -86,7 +86,7 @@ func (r *recovery) open(ctx context.Context) error {
 	for i, dir := range r.o.Dirs {
 		s := &survivor{dir: dir}
 		r.survivors = append(r.survivors, s)
-		if err := s.open(ctx, filepath.Join(r.o.Scratch, fmt.Sprint(i))); err != nil {
+		if err := s.open(ctx, filepath.Join(r.o.Scratch, fmt.Sprint(i)), r.o.AllowMissing); err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
 		if first := r.survivors[0]; s.cluster != first.cluster {

@@ -102,7 +102,8 @@ func (f fixture) recoverWith(o recovery.Options) (got recovered, err error) {
 	if err != nil {
 		return got, err
 	}
-	got = recovered{map[string]string{}, strings.Join(report.Lines, "\n"), report.Lossless}
+	text := strings.Join(report.Lines, "\n")
+	got = recovered{map[string]string{}, text, !strings.Contains(text, "may be lost") && !strings.Contains(text, "lost write")}
 	return got, in.Contents(func(rows []op.RowVersion) error {
 		for _, row := range rows {
 			got.values[string(row.Name.Key)] = string(row.Value)

@@ -13,8 +13,6 @@ import (
 type Report struct {
 	// Lines say where each range comes from and what may be lost.
 	Lines []string
-	// Lossless is set if the survivors provably have every acknowledged write.
-	Lossless bool
 }
 
 // missing describes the parts of the cluster that have no surviving replica.
@@ -90,6 +88,5 @@ func (r *recovery) report() Report {
 	if incomplete {
 		lines = append(lines, "A lock that was granted by a lost write is not held in the new cluster. Stop the old cluster's clients before they reconnect.")
 	}
-	// Without a complete meta group, the cluster may have moved a partition off the survivors.
-	return Report{Lines: lines, Lossless: !incomplete && r.meta != nil && r.meta.complete}
+	return Report{Lines: lines}
 }

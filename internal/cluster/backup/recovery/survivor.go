@@ -52,18 +52,19 @@ type replica struct {
 	complete bool // The survivors have every committed entry of its partition.
 }
 
-func (s *survivor) open(ctx context.Context, copy string) (err error) {
+func (s *survivor) open(ctx context.Context, copy string, allowMissing bool) (err error) {
 	if _, err := os.Stat(filepath.Join(s.dir, membership.IdentityFile)); err != nil {
 		return fmt.Errorf("not a data directory of Kahuna: %w", err)
 	}
 	if err := logdir.Check(s.dir); errors.Is(err, logdir.ErrMissing) {
-		if _, err := os.Stat(logdir.Path(s.dir)); err != nil {
-			return fmt.Errorf("%w; mount the log volume, or create an empty directory there to recover from the store alone", err)
+		if _, statErr := os.Stat(logdir.Path(s.dir)); statErr != nil || !allowMissing { // A mount point without its volume is empty too.
+			return fmt.Errorf("%s has no log; mount the log volume. If it is lost, provide an empty directory there and pass "+
+				"--allow-missing-ranges, which recovers the store alone and loses the latest writes", logdir.Path(s.dir))
 		}
 		s.warnings = append(s.warnings, fmt.Sprintf("%s has no log, so only its store was read. If its log volume survives, mount it at %s and recover again.",
 			s.dir, logdir.Path(s.dir)))
 	} else if err != nil {
-		return fmt.Errorf("%w; to recover from the store alone, make the log's directory an empty one", err)
+		return fmt.Errorf("%w; to recover from the store alone, make the log's directory an empty one and pass --allow-missing-ranges", err)
 	}
 	s.copy = copy
 	if err := copyDataDir(ctx, s.dir, copy); err != nil {
