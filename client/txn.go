@@ -45,7 +45,8 @@ type TxnOptions struct {
 	// Timeout makes the server abort an attempt that lasts longer. Such an attempt is not repeated. 0 means the
 	// server's default. The context limits all attempts together.
 	Timeout time.Duration
-	// ContinueOnError lets the function handle an error reply or a failed condition, and commit its other commands.
+	// ContinueOnError lets the function handle an error about the data or a failed condition, and commit its other
+	// commands. The server still rolls back after it has refused a command, as for a permission or a size.
 	// Otherwise such an error rolls back even if the function returns nil.
 	ContinueOnError bool
 }

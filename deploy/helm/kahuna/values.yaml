@@ -23,7 +23,8 @@ auth:
 
 # Each value names a Secret with the keys tls.crt and tls.key. Empty turns that TLS off.
 tls:
-  # For all client ports, and for the admin port with settings.admin-listen-tls.
+  # For all client ports, and for the admin port with settings.admin-listen-tls. Without that setting,
+  # the console then needs kubectl port-forward, or an ingress that ends TLS.
   clientSecret: ""
   # For connections between nodes. It also needs ca.crt, and the certificate must be valid for
   # *.FULLNAME-peers.NAMESPACE.svc.CLUSTER_DOMAIN, for server and client use.
