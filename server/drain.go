@@ -3,8 +3,9 @@ package server
 import "time"
 
 // drainTime is how long after its last reply a client with Limits.Drain may still send a write. Such a client checks a
-// connection that was idle for half a second with PING. The rest allows for a round trip.
-const drainTime = 1500 * time.Millisecond
+// connection that was idle for half a second with PING. The rest allows for a round trip. It is short because the clients
+// of a single node cannot renew their locks until that has stopped and started again.
+const drainTime = 750 * time.Millisecond
 
 const errStopping = "TRYAGAIN the node is stopping; nothing was changed, use another node"
 
@@ -16,6 +17,11 @@ func (c *conn) drain(cause error) error {
 	}
 	c.closeSession()
 	c.session = nil
+	// A refusal does not extend the time, or retries would keep the node from stopping.
+	end := c.active.Add(drainTime)
+	if c.replied.After(c.active) {
+		end = c.replied.Add(drainTime)
+	}
 	for {
 		if cmds := c.nextBatch(); len(cmds) > 0 {
 			for range cmds {
@@ -25,21 +31,15 @@ func (c *conn) drain(cause error) error {
 				return err
 			}
 			c.releaseBatch()
-			c.replied = time.Now()
 			continue
 		}
-		end := later(c.replied, c.active).Add(drainTime)
+		if c.scanner.midCommand() {
+			end = c.active.Add(drainTime)
+		}
 		if c.scanner.err != nil || c.readErr != nil || !time.Now().Before(end) {
 			return ErrClosed
 		}
 		c.nc.SetReadDeadline(end)
 		c.readOnce()
 	}
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

@@ -15,7 +15,7 @@ func TestDrain(t *testing.T) {
 		refused     bool
 	}{
 		{"on its way", 0, 40 * time.Millisecond, true},
-		{"the latest write over a slow link", 499 * time.Millisecond, time.Second, true},
+		{"the latest write over a slow link", 499 * time.Millisecond, 250 * time.Millisecond, true},
 		{"a silent client", 0, drainTime + time.Millisecond, false},
 		{"an idle client", drainTime, time.Millisecond, false},
 	} {
@@ -51,4 +51,26 @@ func TestDrain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRetriesDoNotDelayTheStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ln := newPipeListener()
+		r := start(Config{}, &funcHandler{serve: basic, limits: Limits{Drain: true}}, ln)
+		c := ln.dial()
+		defer c.Close()
+		c.send(t, "PING\r\n")
+		c.expect(t, "+PONG\r\n")
+		began := time.Now()
+		go r.Shutdown(context.Background())
+		for range 7 {
+			time.Sleep(drainTime / 8)
+			c.send(t, "PING\r\n")
+			c.expect(t, "-"+errStopping+"\r\n")
+		}
+		c.expectClosed(t)
+		if took := time.Since(began); took != drainTime {
+			t.Errorf("the connection has lasted %v", took)
+		}
+	})
 }

@@ -27,8 +27,8 @@ type Limits struct {
 	KeepIdle bool
 	// Closing ends the connection after the commands that have already arrived.
 	Closing bool
-	// Drain makes Shutdown refuse the commands that are on their way, until the client closes the connection or has been
-	// idle for a while. It is for a client that changes the node after TRYAGAIN.
+	// Drain makes Shutdown refuse the commands that are on their way, until the client closes the connection or
+	// drainTime has passed. It is for a client that changes the node after TRYAGAIN.
 	Drain bool
 	// BulkBytes is the maximum size of an argument. The default is 8 MiB and the upper bound 512
 	// MiB. A larger argument is read and discarded, and its command has Refused set.
