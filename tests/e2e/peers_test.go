@@ -239,3 +239,16 @@ func TestConfiguredPasswordBesideAStoredUser(t *testing.T) {
 		h.spawn().expectExit("but a former one")
 	}
 }
+
+func TestRestoreKeepsTheStoredPassword(t *testing.T) {
+	t.Parallel()
+	h, file := newHost(t).start("--requirepass", "first"), filepath.Join(t.TempDir(), "backup")
+	h.ask("first", "CONFIG", "SET", "requirepass", "second")
+	h.ask("second", "BACKUP", "TO", file)
+	h.dir = filepath.Join(t.TempDir(), "restored")
+	if code, _, stderr := command(t, "restore", file, "--data-dir", h.dir); code != 0 {
+		t.Fatal(stderr)
+	}
+	h.spawn("--requirepass", "other").expectExit("a joining or restored node")
+	h.start("--requirepass", "first").expectPasswords("second", "first")
+}

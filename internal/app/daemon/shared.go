@@ -53,6 +53,9 @@ func declaredValues(cfg *config.Config) settings.Values {
 			own[s.Key] = v.Text
 		}
 	}
+	if cfg.GC.Restoring {
+		own[settings.Restoring] = "true"
+	}
 	return own
 }
 

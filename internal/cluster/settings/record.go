@@ -14,6 +14,9 @@ import (
 // the password's hash, and the Storage loads the rules of the stored default user.
 const Password = "requirepass"
 
+// Restoring is declared by the process that restores a node. Its settings need not be those of the node.
+const Restoring = "restoring"
+
 // RecordKey is the meta store entry that holds the record.
 const RecordKey = "settings"
 
@@ -99,10 +102,10 @@ func (r *record) isNewPassword(node, password string) bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(v Values) bool { return v[Password] == password })
 }
 
-// isNewcomer reports whether a node has yet to declare its settings to a cluster that has other nodes.
+// isNewcomer reports whether a node has yet to declare its settings, as when it joins or was restored.
 func (r *record) isNewcomer(node string) bool {
-	_, known := r.Nodes[node]
-	return !known && len(r.Nodes) > 0
+	values, known := r.Nodes[node]
+	return !known || values[Restoring] != ""
 }
 
 // requiresPassword reports whether a node may serve clients only if it has a password.

@@ -21,7 +21,7 @@ var ErrSetting = errors.New("requirepass is not a password of the default user t
 
 var (
 	errReplaced = fmt.Errorf("%w, but a former one; set the current password or a new one, or first add the former one with ACL SETUSER default", ErrSetting)
-	errNewcomer = fmt.Errorf("%w, and a joining node does not change that user; set the current password, or remove the setting", ErrSetting)
+	errNewcomer = fmt.Errorf("%w, and a joining or restored node does not change that user; set the current password, or remove the setting", ErrSetting)
 )
 
 // recordReplaced stores the passwords that a change of the default user removes. It must precede that change.
@@ -30,12 +30,19 @@ func (s *Service) recordReplaced(ctx context.Context, before, after *acl.User) e
 		if after.HasDigest(digest) {
 			continue
 		}
-		_, err := s.opts.Store.Put(ctx, ReplacedPrefix+hex.EncodeToString(digest), []byte{userFormat}, 0)
-		if err != nil && !errors.Is(err, meta.ErrVersion) {
+		if err := s.noteReplaced(ctx, digest); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s *Service) noteReplaced(ctx context.Context, digest []byte) error {
+	_, err := s.opts.Store.Put(ctx, ReplacedPrefix+hex.EncodeToString(digest), []byte{userFormat}, 0)
+	if errors.Is(err, meta.ErrVersion) {
+		return nil
+	}
+	return err
 }
 
 // overrides reports whether this node knows a stored default user that lacks a password.
@@ -57,22 +64,23 @@ func (s *Service) CheckReplaced(password string) error {
 }
 
 // Adopt makes this node's configured password the only one of a stored default user that lacks it. isNew means that the
-// setting has changed. An unchanged one only closes a user that needs no password, and never had this one. A mistake on
-// a newcomer must not lock out the cluster's clients. The node must have loaded the current users.
+// setting has changed. An unchanged one only closes a user that needs no password, and never had this one. A newcomer, which has
+// joined or was restored, may have outdated settings and must not lock out the cluster's clients. The node must have loaded the current users.
 func (s *Service) Adopt(ctx context.Context, isNew, newcomer bool) error {
 	password := s.configured()
 	if !s.overrides(password) {
 		return nil
 	}
+	open := s.Users.Default().User().NoPassword()
 	switch err := s.CheckReplaced(password); {
-	case errors.Is(err, errReplaced) && !isNew:
+	case errors.Is(err, errReplaced) && (!isNew || newcomer && !open):
 		return nil
 	case err != nil:
 		return err
 	case isNew && newcomer:
 		return errNewcomer
-	case isNew || s.Users.Default().User().NoPassword():
+	case isNew || open:
 		return s.SetPassword(ctx, password)
 	}
-	return nil
+	return s.noteReplaced(ctx, acl.Digest(password)) // Release 1.9.0 has not recorded that a command replaced it.
 }

@@ -57,6 +57,8 @@ func TestAdopt(t *testing.T) {
 		{"a rotation keeps both", "old", []string{">new"}, "new", "old", "any", nil},
 		{"outdated settings", "new", []string{">old", "<old"}, "old", "new", "old", errReplaced},
 		{"a joining node", "old", []string{"-flushall"}, "typo", "old", "typo", errNewcomer},
+		{"a joining node with outdated settings", "new", []string{">old", "<old"}, "old", "new", "old", nil},
+		{"a joining node of an opened cluster", "new", []string{">old", "nopass"}, "old", "any", "", errReplaced},
 		{"a former password that is valid again", "new", []string{">old", "<old", ">old"}, "old", "old", "any", nil},
 	} {
 		store := &mapStore{entries: map[string]meta.Entry{}}
@@ -69,7 +71,7 @@ func TestAdopt(t *testing.T) {
 			}
 		}
 		s.Configure(c.then)
-		if err := s.Adopt(t.Context(), c.first != c.then, c.err == errNewcomer); !errors.Is(err, c.err) {
+		if err := s.Adopt(t.Context(), c.first != c.then, strings.HasPrefix(c.name, "a joining node")); !errors.Is(err, c.err) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.err)
 		}
 		user := s.Users.Default().User()
@@ -90,6 +92,9 @@ func TestAdoptAfterAnUpgrade(t *testing.T) {
 		}
 		if user := s.Users.Default().User(); len(user.Digests()) != 1 || !user.HasDigest(acl.Digest(want)) {
 			t.Errorf("the user %q became %q, want only the password %q", rules, user.Rules(), want)
+		}
+		if err := s.Adopt(t.Context(), true, true); err != nil {
+			t.Errorf("after %q and a restore with the same setting: %v", rules, err)
 		}
 	}
 }
