@@ -14,8 +14,8 @@ var (
 	// transientError matches the replies after which a repetition of the transaction can succeed.
 	transientError = regexp.MustCompile(`^(TRYAGAIN|CLUSTERDOWN|UNCERTAIN|LOADING) `)
 	// refusalError matches the other replies that concern a permission, a size or the state of the cluster.
-	refusalError = regexp.MustCompile(`^(NOPERM|NOAUTH) |^ERR (ACL failure|script stopped|cluster time is ahead|.*(\(limit \d|too large|` +
-		`too many holders|ACL permissions|requires cluster version))`)
+	refusalError = regexp.MustCompile(`^(NOPERM|NOAUTH) |^ERR (ACL failure|script stopped|cluster time is ahead|the transaction is too large|` +
+		`the key's history is too large|lock '.*' has too many holders|.*(\(limit \d|insufficient ACL permissions|requires cluster version \d))`)
 )
 
 // noteError dooms the interactive transaction if an error reply is a refusal.

@@ -34,7 +34,7 @@ func TestRefusedCommandDoomsTheTransaction(t *testing.T) {
 		{line: "LOCKASSERT a:lock 1", want: "-NOTHELD "},
 		{line: "LPUSH a:from x", want: committed},
 		{line: "INCRBY a:to x", want: committed},
-		{line: "EVAL \"return redis.error_reply('no funds')\" 0", want: committed},
+		{line: "EVAL \"return redis.error_reply('ERR amount too large')\" 0", want: committed},
 		{line: "BEGIN", want: committed},
 		{line: "INCR other", begin: "READONLY", want: committed},
 		{line: "GET a:to", begin: "READONLY", fail: router.ErrClusterDown, want: committed},
