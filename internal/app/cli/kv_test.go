@@ -58,6 +58,9 @@ func TestConfigFlagBeatsVariables(t *testing.T) {
 		}
 	}
 	other.expect("kv get k", 0, "other\n", "")
+	if code, _, log := command([]string{"KAHUNA_REQUIREPASS=named"}, "kv", "get", "k", "--config", settingsFile(t, named.addr, "")); code != 0 {
+		t.Errorf("with an empty password in the file: exit %d, logged %q", code, log)
+	}
 	if code, out, _ := command([]string{"KAHUNA_CONFIG=" + settingsFile(t, named.addr, ""), "KAHUNA_ADDR=" + other.addr}, "kv", "get", "k"); code != 0 || out != "other\n" {
 		t.Errorf("KAHUNA_CONFIG has overridden KAHUNA_ADDR: exit %d, printed %q", code, out)
 	}

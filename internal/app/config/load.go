@@ -21,7 +21,7 @@ type Sources struct {
 	// Partial is set by a client that needs only the server's addresses, and lacks some of its flags
 	// and variables. Load then does not check the settings against each other.
 	Partial bool
-	// FileWins makes the file override the environment.
+	// FileWins makes the values in the file that are not empty override the environment.
 	FileWins bool
 	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
 	Ignore func(Setting) bool
@@ -78,7 +78,7 @@ func (c *Config) read(settings []Setting, from Sources) error {
 	}
 	sources := [][]assignment{file, env, flags}
 	if from.FileWins {
-		sources = [][]assignment{env, file, flags}
+		sources = [][]assignment{env, slices.DeleteFunc(file, func(a assignment) bool { return a.text == "" }), flags}
 	}
 	for _, source := range sources {
 		if from.Ignore != nil {
