@@ -57,7 +57,8 @@ func (k *kahunaNode) noteForeign(identity *membership.Identity, addr string, cla
 	if !claims {
 		reason = fmt.Sprintf("join is set, and the node at %q belongs to another cluster", addr)
 	}
-	if conflicts := claims || len(k.cfg.Join) > 0; !conflicts || !identity.IsFounder() || !k.isAlone(identity) {
+	conflicts := claims || len(k.cfg.Join) > 0
+	if mustStop := conflicts && identity.IsFounder() && k.isAlone(identity); !mustStop {
 		return
 	}
 	k.claimed.Do(func() {

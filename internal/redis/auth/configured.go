@@ -72,8 +72,9 @@ func (s *Service) Adopt(ctx context.Context, isNew, newcomer bool) error {
 		return nil
 	}
 	open := s.Users.Default().User().NoPassword()
+	mayBeOutdated := !isNew || newcomer && !open
 	switch err := s.CheckReplaced(password); {
-	case errors.Is(err, errReplaced) && (!isNew || newcomer && !open):
+	case errors.Is(err, errReplaced) && mayBeOutdated:
 		return nil
 	case err != nil:
 		return err
