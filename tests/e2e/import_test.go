@@ -53,8 +53,8 @@ func TestImport(t *testing.T) {
 	// This is what an interrupted import leaves.
 	do(t, target, "RPUSH", "list3000", strings.Repeat("e", 40)+"1")
 	do(t, target, "SET", "hash3", "another type")
-	run(0, "copied 711 keys", url)
-	run(0, "skipped 2 keys\n  1: a value is larger than value-bytes-max", url)
+	run(1, "copied 711 keys", url)
+	run(0, "skipped 2 keys\n  1: a value is larger than value-bytes-max", url, "--allow-skipped")
 	for _, n := range []int{3, 3000} {
 		for _, line := range []string{"LRANGE list%d 0 -1", "HGETALL hash%d", "SMEMBERS set%d", "ZRANGE zset%d 0 -1", "PEXPIRETIME list%d",
 			"PEXPIRETIME set%d", "GET string%d", "ZCOUNT zset%d 0.2 100"} {

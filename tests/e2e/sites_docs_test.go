@@ -134,7 +134,7 @@ func TestDocumentedTwoSites(t *testing.T) {
 	}
 	c := startDocumented(t, s.sh, blocks[3])
 	expect(t, c, token, "LOCK", "held", "me", "600000")
-	expect(t, c, fmt.Sprint(number+1), "SEQNEXT", "orders")
+	expect(t, c, fmt.Sprint(number+1000001), "SEQNEXT", "orders")
 }
 
 func TestDocumentedCopyOfASite(t *testing.T) {
