@@ -174,16 +174,18 @@ func TestClaimsThatStopNothing(t *testing.T) {
 	stop(t, first.Server)
 }
 
-// Only the node whose settings say that it belongs to the other cluster is wrong.
-func TestNodeThatRanAloneStopsWhenItGetsJoin(t *testing.T) {
+func TestClaimedNodeCanKeepItsCluster(t *testing.T) {
 	t.Parallel()
-	first, stray := newHost(t).start(), newHost(t).start()
-	stray.spawn("--join", first.peer).expectExit("belongs to another cluster")
-	stop(t, first.Server)
-	if err := os.Remove(filepath.Join(stray.dir, "CLAIMED")); err != nil {
+	first, second, third := threeHosts(t, "")
+	first.dir = t.TempDir()
+	first.spawn().expectExit(claimed)
+	second.Kill()
+	third.Kill()
+	first.spawn().expectExit(claimed)
+	if err := os.Remove(filepath.Join(first.dir, "CLAIMED")); err != nil {
 		t.Fatal(err)
 	}
-	stray.start()
+	first.start()
 }
 
 func TestPeersProveThePassword(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 // A node without join creates a cluster on an empty directory. If that directory is a mount point without its volume, the new
 // cluster grants the locks that the real one has granted. The real one keeps dialing its member, and so claims the address.
-// A founder that has never had another member then stops. So does one whose own join list leads to another cluster.
+// A founder that has never had another member then stops.
 
 // claimedFile, in the data directory, holds why the node has stopped. It keeps the node from starting again.
 const claimedFile = "CLAIMED"
@@ -51,16 +51,12 @@ func claimError(path, reason string) error {
 		"To keep its own cluster instead, stop the other cluster or separate their addresses, and remove %s", reason, path))
 }
 
-// noteForeign implements transport.Config.OnForeign.
-func (k *kahunaNode) noteForeign(identity *membership.Identity, addr string, claims bool) {
-	reason := fmt.Sprintf("the node at %q belongs to a cluster that has a member at this node's address", addr)
-	if !claims {
-		reason = fmt.Sprintf("join is set, and the node at %q belongs to another cluster", addr)
-	}
-	conflicts := claims || len(k.cfg.Join) > 0
-	if mustStop := conflicts && identity.IsFounder() && k.isAlone(identity); !mustStop {
+// noteClaim implements transport.Config.OnClaim.
+func (k *kahunaNode) noteClaim(identity *membership.Identity, addr string) {
+	if !identity.IsFounder() || !k.isAlone(identity) {
 		return
 	}
+	reason := fmt.Sprintf("the node at %q belongs to a cluster that has a member at this node's address", addr)
 	k.claimed.Do(func() {
 		path := filepath.Join(k.cfg.DataDir, claimedFile)
 		k.fail(errors.Join(claimError(path, reason), fsync.WriteFile(path, []byte(reason))))

@@ -33,7 +33,7 @@ func (k *kahunaNode) openNetwork(ports *ports, identity *membership.Identity) er
 	}
 	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, k.log
 	c.NodeID, c.ClusterID, c.Keys, c.IsMember = identity.Node(), identity.Cluster, k.peerKeys(identity), k.hasMemberAt
-	c.OnForeign = func(addr string, claims bool) { k.noteForeign(identity, addr, claims) }
+	c.OnClaim = func(addr string) { k.noteClaim(identity, addr) }
 	c.ClusterVersion = func() int {
 		if n := k.opened.Load(); n != nil && n.Router().Routes().Version > 0 {
 			return max(n.Router().Version().Get(), op.Oldest).Number()

@@ -268,7 +268,7 @@ type kahunaNode struct {
 	// The network serves before the other fields are set, so its callbacks use these.
 	opened   atomic.Pointer[node.Node] // node, once it is open
 	password atomic.Pointer[string]    // requirepass, as it was last loaded
-	claimed  sync.Once                 // see noteForeign
+	claimed  sync.Once                 // see noteClaim
 
 	// replicasCaughtUp is set once Ready has seen all replicas caught up.
 	replicasCaughtUp atomic.Bool

@@ -38,9 +38,9 @@ type Config struct {
 	Keys func() (keys [][]byte, required bool)
 	// IsMember reports whether this node's cluster has a member at an address. Nil means never.
 	IsMember func(addr string) bool
-	// OnForeign, if not nil, is called after a handshake with an authenticated node of another cluster. claims
-	// means that the other node has dialed this one as one of its members. This node need not have a cluster then.
-	OnForeign func(addr string, claims bool)
+	// OnClaim, if not nil, is called when an authenticated node of another cluster has dialed this one as one of
+	// its members. This node need not have a cluster then.
+	OnClaim func(addr string)
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string
@@ -124,8 +124,8 @@ func (c Config) withDefaults() Config {
 	if c.IsMember == nil {
 		c.IsMember = func(string) bool { return false }
 	}
-	if c.OnForeign == nil {
-		c.OnForeign = func(string, bool) {}
+	if c.OnClaim == nil {
+		c.OnClaim = func(string) {}
 	}
 	if c.IsControl == nil {
 		c.IsControl = raftgroup.IsControl

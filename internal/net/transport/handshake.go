@@ -26,14 +26,14 @@ type handshaker struct {
 
 	// See Config.
 	clusterVersion func() int
-	onForeign      func(addr string, claims bool)
+	onClaim        func(addr string)
 }
 
 func (n *Network) handshaker() handshaker {
 	s := handshaker{
 		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
 		mode:     n.mode, serves: n.handler.Load() != nil, random: rand.Reader,
-		clusterVersion: n.cfg.ClusterVersion, onForeign: n.cfg.OnForeign,
+		clusterVersion: n.cfg.ClusterVersion, onClaim: n.cfg.OnClaim,
 	}
 	if n.mode == modeSecret {
 		s.keys = *n.secrets.Load()
@@ -79,11 +79,11 @@ func (s *handshaker) verify(c *secured, role string, transcript, proofs []byte) 
 	return key, key != nil || s.mode != modeSecret
 }
 
-// noteForeign reports a peer of another cluster to Config.OnForeign, unless it has failed to prove the password.
-func (s *handshaker) noteForeign(c *secured, claims bool) {
-	differs := c.ident.cluster != "" && c.ident.cluster != s.cluster
-	if differs && (claims || s.cluster != "") && c.weakness != errWrongPassword {
-		s.onForeign(c.ident.addr, claims)
+// noteClaim calls Config.OnClaim for a dialer of another cluster that expects a member here, unless it has failed to prove the password.
+func (s *handshaker) noteClaim(c *secured, flags byte) {
+	foreign := c.ident.cluster != "" && c.ident.cluster != s.cluster
+	if foreign && flags&flagNoClaim == 0 && c.weakness != errWrongPassword {
+		s.onClaim(c.ident.addr)
 	}
 }
 
@@ -154,7 +154,6 @@ func (s handshaker) verifyWelcome(c *secured, transcript, welcome []byte) error 
 	case !ok:
 		return fmt.Errorf("%w: the peer did not prove that it has the cluster secret", errHandshake)
 	}
-	s.noteForeign(c, false)
 	if reason := s.mismatch(c.ident); reason != "" {
 		return ErrRefused{Reason: reason}
 	}
@@ -193,12 +192,9 @@ func (s handshaker) acceptHandshake(c *secured) error {
 	case h.ident.node == s.node && h.ident.addr == s.addr:
 		return refuseWith(c.conn, errOwnConnection)
 	}
-	s.noteForeign(c, h.flags&flagNoClaim == 0)
+	s.noteClaim(c, h.flags)
 	reason := s.mismatch(h.ident)
 	switch {
-	case strings.HasPrefix(reason, differentClusters) && h.version.isStrict():
-		// Unlike a refusal, the welcome proves to the dialer that there is another cluster.
-		return errors.Join(errors.New("refused: "+reason), s.welcome(c.conn, transcript, key))
 	case reason != "":
 		return refuse(c.conn, reason)
 	case !s.serves:

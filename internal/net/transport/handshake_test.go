@@ -68,7 +68,7 @@ func TestRefusalStatesReason(t *testing.T) {
 
 func TestOnlyAnotherClusterIsForeign(t *testing.T) {
 	b := node(t, "b", newHandler(), cluster("one"))
-	if err := refusal(t, b, cluster("two")); !IsForeign(err) || !strings.Contains(err.Error(), "(two and one)") {
+	if err := refusal(t, b, cluster("two")); !IsForeign(err) || !strings.Contains(err.Error(), "(one and two)") {
 		t.Errorf("another cluster: %v", err)
 	}
 	if err := refusal(t, b, cluster("one"), id("b")); IsForeign(err) {
@@ -262,7 +262,7 @@ func TestProofsAreBound(t *testing.T) {
 func testHandshaker(ident identity) handshaker {
 	return handshaker{
 		identity: ident, mode: modeSecret, keys: [][]byte{testSecret}, serves: true, random: bytes.NewReader(make([]byte, 64)),
-		clusterVersion: func() int { return 0 }, onForeign: func(string, bool) {},
+		clusterVersion: func() int { return 0 }, onClaim: func(string) {},
 	}
 }
 

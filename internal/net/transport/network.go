@@ -105,7 +105,7 @@ func (n *Network) Serve(h raftgroup.NetworkHandler) {
 }
 
 // Listen starts accepting connections. Until Serve is called, it refuses each at the end of its handshake, which
-// suffices for Config.OnForeign.
+// suffices for Config.OnClaim.
 func (n *Network) Listen() { n.serving.Do(func() { n.tasks.Go(n.accept) }) }
 
 // Close ends all connections, calls and streams and waits for all goroutines. Handlers and the Read

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -282,7 +281,7 @@ func TestGuessesOfThePasswordAreSlow(t *testing.T) {
 	})
 }
 
-func TestOnlyAuthenticatedNodesAreReportedAsForeign(t *testing.T) {
+func TestOnlyAuthenticatedNodesClaim(t *testing.T) {
 	same := secret(string(testSecret))
 	for name, c := range map[string]struct {
 		dialer, listener func(*Config)
@@ -290,19 +289,19 @@ func TestOnlyAuthenticatedNodesAreReportedAsForeign(t *testing.T) {
 		member           bool
 		want             []string
 	}{
-		"a claim":              {same, same, "one", true, []string{"a false", "b true"}},
-		"an address of join":   {same, same, "one", false, []string{"a false", "b false"}},
-		"a claim on a new one": {same, same, "", true, []string{"b true"}},
+		"a claim":              {same, same, "one", true, []string{"b"}},
+		"an address of join":   {same, same, "one", false, nil},
+		"a claim on a new one": {same, same, "", true, []string{"b"}},
 		"a probe of a new one": {same, same, "", false, nil},
 		"the same cluster":     {same, same, "two", true, nil},
 		"another secret":       {secret("another secret of 16 bytes"), same, "one", true, nil},
-		"the password":         {keys(true, "member", "p"), keys(true, "other", "p"), "one", true, []string{"a false", "b true"}},
+		"the password":         {keys(true, "member", "p"), keys(true, "other", "p"), "one", true, []string{"b"}},
 		"another password":     {keys(true, "q"), keys(true, "p"), "one", true, nil},
-		"nothing to prove":     {keys(false), keys(false), "one", true, []string{"a false", "b true"}},
+		"nothing to prove":     {keys(false), keys(false), "one", true, []string{"b"}},
 	} {
 		reports := make(chan string, 2)
 		report := func(c *Config) {
-			c.OnForeign = func(_ string, claims bool) { reports <- fmt.Sprint(c.NodeID, " ", claims) }
+			c.OnClaim = func(string) { reports <- c.NodeID }
 		}
 		a := node(t, "a", newHandler(), c.dialer, cluster("two"), report, func(cfg *Config) { cfg.IsMember = func(string) bool { return c.member } })
 		b := node(t, "b", newHandler(), c.listener, cluster(c.own), report)
@@ -320,8 +319,8 @@ func TestOnlyAuthenticatedNodesAreReportedAsForeign(t *testing.T) {
 // The last release does not say whom it expects, and its plain connections are refused.
 func TestLastReleaseAlwaysClaims(t *testing.T) {
 	claimed := make(chan bool, 1)
-	b := node(t, "b", newHandler(), cluster("one"), strict, func(c *Config) { c.OnForeign = func(_ string, claims bool) { claimed <- claims } })
-	if err := dialAsLastRelease(dialTo(t, b), "two", testSecret); !IsForeign(err) || len(claimed) == 0 || !<-claimed {
+	b := node(t, "b", newHandler(), cluster("one"), strict, func(c *Config) { c.OnClaim = func(string) { claimed <- true } })
+	if err := dialAsLastRelease(dialTo(t, b), "two", testSecret); !IsForeign(err) || len(claimed) == 0 {
 		t.Errorf("no claim was reported; the handshake returned %v", err)
 	}
 }
