@@ -31,9 +31,9 @@ tests:
               runbook: docs/operations/runbook.md#kahunadown
   - interval: 1m
     input_series:
-      - {series: 'kahuna_nodes_down{job="bad",instance="n1"}', values: 1x10}
       - {series: 'kahuna_node_down{job="bad",instance="n1",node="n2"}', values: 0x10}
       - {series: 'kahuna_node_down{job="bad",instance="n1",node="n3"}', values: 1x10}
+      - {series: 'kahuna_node_down{job="good",instance="n1",node="n2"}', values: 0x8 1 1}
     alert_rule_test:
       - alertname: KahunaNodeDown
         eval_time: 10m
@@ -54,18 +54,6 @@ tests:
             exp_annotations:
               summary: Some reads or writes of the Kahuna cluster fail.
               runbook: docs/operations/runbook.md#kahunaunavailable
-  - interval: 1m
-    input_series:
-      - {series: 'kahuna_nodes_down{job="bad",instance="n1"}', values: 1x90}
-      - {series: 'kahuna_nodes_down{job="good",instance="n1"}', values: 0x88 1 1 1}
-    alert_rule_test:
-      - alertname: KahunaNodeDown
-        eval_time: 90m
-        exp_alerts:
-          - exp_labels: {severity: warning, job: bad}
-            exp_annotations:
-              summary: A Kahuna node is unreachable.
-              runbook: docs/operations/runbook.md#kahunanodedown
   - interval: 1m
     input_series:
       - {series: 'up{job="bad",instance="n1"}', values: 1x10 0x79}

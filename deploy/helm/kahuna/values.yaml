@@ -128,7 +128,7 @@ preStopSeconds: 5
 # The Job that replaces the pods if updateStrategy.type is OnDelete. It continues after Helm's --timeout.
 # Kubernetes deletes it 20 seconds after it ends, so that the same values can start it again.
 rollout:
-  imageTag: "" # image.tag by default; it must be 1.2.0 or later
+  imageTag: "" # image.tag by default
   activeDeadlineSeconds: 3600
   resources: {} # 10m of CPU and 64Mi of memory by default
   podLabels: {}

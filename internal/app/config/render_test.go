@@ -54,7 +54,7 @@ const referenceMiddle = `
 | Path | Relative to the working directory. ~/ is expanded. A path with a variable is rejected. |
 | Secret | The value, without final line breaks. KEY-file (KAHUNA_KEY_FILE) names a file that holds it. |
 
-Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no sections.
+Files can be UTF-8, or UTF-16 with a byte order mark. The settings file has no sections, and needs quotes around text and around a number with a unit.
 
 ## Advanced settings
 

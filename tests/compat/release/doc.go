@@ -1,9 +1,9 @@
-// Package release checks the current build against every release: programs written for a
-// release keep working, and the data that it stored opens.
+// Package release checks the current build against the releases: programs written for the last
+// release keep working, and the data that any release has stored opens.
 //
 // Each directory in testdata was recorded from the binary of that release:
 //
-//	surface.txt     its commands, settings, flags, metrics, INFO fields, routes and exit codes
+//	surface.txt     its commands, settings, flags, metrics, INFO fields, routes and exit codes; only for the last release
 //	commands.txt    commands and their replies, with timestamps and error texts masked
 //	stored.txt      reads of the stored data and their exact replies
 //	restored.txt    the same for a node restored from the backups

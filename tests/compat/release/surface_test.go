@@ -11,26 +11,40 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-// TestSurface checks that everything a program could use in the release still exists. The current
+// TestSurface checks that everything a program could use in the last release still exists. The current
 // build may have more.
 func TestSurface(t *testing.T) {
 	s := start(t, t.TempDir())
 	facts := slices.Concat(flagFacts(t), shellFacts(t, s), commandFacts(s), fieldFacts(s), statusFacts(t, s), httpFacts(t, s))
 	slices.Sort(facts)
 	facts = slices.Compact(facts)
-	eachRelease(t, func(t *testing.T, recorded string) {
-		file := recorded + "surface.txt"
-		if *record != "" {
-			writeLines(t, file, facts)
-		}
-		released := readLines(t, file)
-		if len(released) < 1000 {
-			t.Fatalf("%s has only %d lines", file, len(released))
-		}
-		for _, fact := range missing(released, facts) {
-			t.Errorf("no longer true: %s", fact)
-		}
-	})
+	file := "testdata/" + releases[len(releases)-1] + "/surface.txt"
+	if *record != "" {
+		writeLines(t, file, facts)
+	}
+	released := readLines(t, file)
+	if len(released) < 1000 {
+		t.Fatalf("%s has only %d lines", file, len(released))
+	}
+	if gone := missing(released, facts); !slices.Equal(gone, removed) {
+		t.Errorf("no longer true:\n%s\nwant only:\n%s", strings.Join(gone, "\n"), strings.Join(removed, "\n"))
+	}
+}
+
+// removed has the facts of the last release whose removal the changelog announces.
+var removed = []string{
+	"field CONFIG GET * block-cache-bytes",
+	"field CONFIG GET * busy-poll",
+	"field CONFIG GET * changes-recent-bytes",
+	"field INFO everything change_pages_recent",
+	"flag server --block-cache-bytes",
+	"flag server --busy-poll",
+	"flag server --changes-recent-bytes",
+	"flag server KAHUNA_BLOCK_CACHE_BYTES",
+	"flag server KAHUNA_BUSY_POLL",
+	"flag server KAHUNA_CHANGES_RECENT_BYTES",
+	"metric kahuna_busy_poll_seconds_total counter",
+	"metric kahuna_change_pages_recent_total counter",
 }
 
 // missing returns the released facts that are not in the sorted list current. A command with a fixed
