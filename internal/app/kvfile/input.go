@@ -19,7 +19,7 @@ var errLongObject = fmt.Errorf("an object has more than %d MiB, which no key can
 // input is the text of a file in UTF-8, without a byte order mark. It finds the line of an offset.
 type input struct {
 	text io.Reader
-	// converted is set if the file has UTF-16. The conversion replaces invalid text with U+FFFD.
+	// converted is set if the file begins with the mark of UTF-16. The conversion replaces invalid text with U+FFFD.
 	converted bool
 	// asked is the last offset of lineAt.
 	asked int64
@@ -31,33 +31,12 @@ type input struct {
 
 func newInput(r io.Reader) (*input, error) {
 	raw := bufio.NewReader(r)
-	start, err := raw.Peek(3)
+	first, err := raw.Peek(1)
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
-	in := &input{text: raw, line: 1}
-	if bytes.HasPrefix(start, []byte("\ufeff")) {
-		_, err = raw.Discard(len(start))
-		return in, err
-	}
-	if order, wide := byteOrder(start); wide {
-		in.text = transform.NewReader(raw, unicode.UTF16(order, unicode.UseBOM).NewDecoder())
-		in.converted = true
-	}
-	return in, nil
-}
-
-// byteOrder recognizes UTF-16 by its byte order mark, or else by the zero byte of its first character, which is ASCII in JSON.
-func byteOrder(start []byte) (order unicode.Endianness, wide bool) {
-	switch {
-	case len(start) < 2:
-		return order, false
-	case start[0] == 0xff && start[1] == 0xfe, start[0] != 0 && start[1] == 0:
-		return unicode.LittleEndian, true
-	case start[0] == 0xfe && start[1] == 0xff, start[0] == 0 && start[1] != 0:
-		return unicode.BigEndian, true
-	}
-	return order, false
+	decoded := transform.NewReader(raw, unicode.BOMOverride(transform.Nop))
+	return &input{text: decoded, converted: len(first) > 0 && first[0] >= 0xfe, line: 1}, nil
 }
 
 func (in *input) Read(p []byte) (int, error) {

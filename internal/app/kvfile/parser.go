@@ -59,7 +59,7 @@ func (p *parser) refuseStart() error {
 	case err != nil && !invalid:
 		return err
 	}
-	return fmt.Errorf("line %d: this is not an export; %s", p.line(), knownFormats)
+	return fmt.Errorf("line %d: this is not an export; %s, in UTF-8", p.line(), knownFormats)
 }
 
 // parseObjects reads an export of Kahuna or a reply of etcd. If the first object begins neither, it returns that object.
@@ -192,5 +192,5 @@ func (p *parser) explain(err error) error {
 	case p.in.atConflictMarker():
 		return fmt.Errorf("line %d: this is a conflict marker; finish the merge", line)
 	}
-	return fmt.Errorf("line %d: invalid JSON: %.200v; correct the line, or export again", line, syntax.Err)
+	return fmt.Errorf("line %d: invalid JSON: %.200v; correct the line, save the file as UTF-8, or export again", line, syntax.Err)
 }

@@ -3,6 +3,8 @@ package text
 import (
 	"slices"
 	"strings"
+
+	"github.com/xrash/smetrics"
 )
 
 // Closest returns the known name that name most likely stands for, or "" if none is similar. Names
@@ -13,10 +15,10 @@ func Closest(name string, known []string) string {
 	}
 	words := splitWords(name)
 	typed := strings.Join(words, "")
-	best, least := "", min(3, (len(typed)+1)/3)+1
+	best, least := "", min(4, len(typed)*2/3)+1
 	for _, candidate := range known {
 		theirs := splitWords(candidate)
-		distance := editDistance(typed, strings.Join(theirs, ""))
+		distance := smetrics.WagnerFischer(typed, strings.Join(theirs, ""), 1, 1, 2) // A swap costs as much as a wrong letter.
 		// The words may be in another order, or one of them, such as a unit, may be missing.
 		missing := len(theirs) - len(words)
 		if len(words) > 1 && missing <= 1 && !slices.ContainsFunc(words, func(w string) bool { return !slices.Contains(theirs, w) }) {
@@ -31,26 +33,4 @@ func Closest(name string, known []string) string {
 
 func splitWords(name string) []string {
 	return strings.FieldsFunc(strings.ToLower(name), func(r rune) bool { return strings.ContainsRune("-_. ", r) })
-}
-
-// editDistance counts the insertions, deletions, substitutions and swaps of adjacent bytes that turn
-// a into b.
-func editDistance(a, b string) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		for j := range d[i] {
-			switch {
-			case i == 0 || j == 0:
-				d[i][j] = i + j
-			case a[i-1] == b[j-1]:
-				d[i][j] = d[i-1][j-1]
-			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
-				d[i][j] = 1 + min(d[i-2][j-2], d[i-1][j], d[i][j-1])
-			default:
-				d[i][j] = 1 + min(d[i-1][j-1], d[i-1][j], d[i][j-1])
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }

@@ -10,6 +10,10 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/mattn/go-isatty"
+	encodings "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // IsControl reports whether r can break a line or change how a terminal shows other text.
@@ -46,9 +50,12 @@ func HideCredentials(addr string) string { return credentials.ReplaceAllString(a
 // IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return ok && isatty.IsTerminal(f.Fd())
+}
+
+// DecodeFile returns the content of a text file without its byte order mark. It converts UTF-16 to
+// UTF-8 if the mark announces it, and leaves all other bytes unchanged.
+func DecodeFile(data []byte) []byte {
+	decoded, _, _ := transform.Bytes(encodings.BOMOverride(transform.Nop), data) // No input is an error.
+	return decoded
 }

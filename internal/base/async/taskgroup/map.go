@@ -1,6 +1,10 @@
 package taskgroup
 
-import "sync"
+import (
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+)
 
 // Map calls f for all items concurrently, and returns the results in the order of the items.
 func Map[T, R any](items []T, f func(T) R) []R {
@@ -18,14 +22,13 @@ func Map[T, R any](items []T, f func(T) R) []R {
 
 // Each calls f for all items, at most limit at a time, and waits for the calls.
 func Each[T any](items []T, limit int, f func(T)) {
-	var running sync.WaitGroup
-	slots := make(chan struct{}, limit)
+	var running errgroup.Group
+	running.SetLimit(limit)
 	for _, item := range items {
-		slots <- struct{}{}
-		running.Go(func() {
+		running.Go(func() error {
 			f(item)
-			<-slots
+			return nil
 		})
 	}
-	running.Wait()
+	_ = running.Wait()
 }
