@@ -39,7 +39,6 @@ type Session struct {
 	replyMode       *replyMode  // non-nil after CLIENT REPLY OFF or SKIP
 	shipped         *shippedRun // non-nil during a command of another node, or a step
 	monitoring      bool        // in MONITOR mode
-	isLibrary       bool        // see noteLibrary
 	ownClient       bool        // it has named itself as one of Kahuna's, or has sent HELLO with REPLYTIME
 	inDoubt         bool        // a command among those that Serve received has ended with UNCERTAIN
 	closing         bool        // the connection closes after the pending replies
@@ -102,7 +101,7 @@ func (s *Session) serve(x *execution, cmds []Request) bool {
 		case s.replyMode != nil:
 			s.replyMode.serve(s, x, cmds[i].Refused)
 		case len(x.args) > 0:
-			s.detectLibrary(x.args[0])
+			s.noteCase(x.args[0])
 			s.dispatch(x)
 		default:
 			s.reject(x, cmds[i].Refused)

@@ -21,7 +21,7 @@ type clientInfo struct {
 	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
 	watches atomic.Int32
 
-	sentLowerCase  atomic.Bool            // see detectLibrary
+	sentLowerCase  atomic.Bool            // see noteCase
 	refusedLibrary atomic.Pointer[string] // see noteRefusal
 
 	mu      sync.Mutex // guards the fields below

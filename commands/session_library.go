@@ -6,8 +6,8 @@ import (
 	"kahuna/commands/command"
 )
 
-// A library that times out may send its write again, and the protocol does not carry its timeout. So a library waits out
-// the grace of a pessimistic transaction only if it is known not to do that; see router.Writer.
+// A library that times out may send its write again, and the protocol does not carry its timeout. So a client waits out
+// the grace of a pessimistic transaction only if it names a library that is known not to do that; see router.Writer.
 
 // getsGrace reports whether a name of CLIENT SETINFO belongs to a library that never repeats a write after a timeout.
 // The subcommands are not among them, because their --timeout can be shorter than a grace.
@@ -67,23 +67,16 @@ func namesOwnClient(row *command.Row, args [][]byte) bool {
 	return namesLibrary(row, args) && isOwnClient(string(args[3]))
 }
 
-// noteLibrary records that the client is a library. name is "" unless it has named itself.
+// noteLibrary records the name that the client has given its library.
 func (s *Session) noteLibrary(name string) {
-	s.isLibrary, s.ownClient = true, s.ownClient || isOwnClient(name)
+	s.ownClient = s.ownClient || isOwnClient(name)
 	s.Work.Writer.SetGrace(getsGrace(name))
 }
 
-// detectLibrary looks at the commands of a client until one reveals a library. go-redis before version 9 and
-// redis-rb 4 have no handshake, but send their commands in lower case.
-func (s *Session) detectLibrary(command []byte) {
+// noteCase records whether the client has sent a command in lower case, for the pause of a planned switch.
+func (s *Session) noteCase(command []byte) {
 	isLowerCase := len(command) > 0 && command[0] >= 'a'
 	if isLowerCase && !s.info.sentLowerCase.Load() {
 		s.info.sentLowerCase.Store(true)
-	}
-	if s.isLibrary {
-		return
-	}
-	if string(command) == "HELLO" || string(command) == "PING" || isLowerCase {
-		s.noteLibrary("")
 	}
 }

@@ -159,7 +159,7 @@ func TestWriteIsDroppedIfItsClientLeavesDuringAGrace(t *testing.T) {
 				s.Nodes[leader].Router().Do(s.t.Context(), []op.Op{lock})
 				var gone atomic.Bool
 				time.AfterFunc(leaves, func() { gone.Store(true) })
-				serveOnce(s, through, &gone, writes...)
+				serveOnce(s, through, &gone, append([]string{"CLIENT SETINFO LIB-NAME ioredis"}, writes...)...)
 				c.want(want*len(writes), "GET k")
 			}
 		}
@@ -187,7 +187,7 @@ func TestWriterGetsTheWholeGraceOrNone(t *testing.T) {
 			named + "node-redis":                        fullGrace,
 			named + "kahuna-go;PING":                    fullGrace,
 			named + "redis-py(kahuna);CLIENT SETINFO LIB-VER 8": fullGrace,
-			"GET k": fullGrace,
+			"GET k": noGrace,
 		} {
 			c := s.dial(leader)
 			c.do(strings.Split(handshake, ";")...)

@@ -117,7 +117,7 @@ func (u *turn) await(caller context.Context, names []op.Name) error {
 
 // patience returns how long the writer waits in total.
 func (u *turn) patience(w *Writer) time.Duration {
-	if w.noGrace.Load() {
+	if !w.grace.Load() {
 		return u.r.writerWait
 	}
 	return u.r.writerWait + u.grace

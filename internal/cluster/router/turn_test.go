@@ -53,18 +53,23 @@ func TestPipelineStaysTogetherBehindALock(t *testing.T) {
 	})
 }
 
-// The grace is longer than the request timeout, which must not end the write.
+// The grace is longer than the request timeout, which must not end the write. By default, a writer waits for none of it.
 func TestWriterWaitsForTheGraceOfATransaction(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.StartAt(t, dir, 1, 1, op.Newest)
 		defer c.Close()
-		r, write := c.Nodes[0].Router(), &op.Set{Key: []byte("k")}
-		r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: 1, Names: []op.Name{write.Target()}, TTLMilli: 60_000, GraceMilli: 18_000}})
-		began := time.Now()
-		out := r.Do(t.Context(), []op.Op{write})[0]
-		if took := time.Since(began).Round(time.Second); !out.Succeeded() || took != 19*time.Second {
-			t.Errorf("%+v after %v", out, took)
+		r := c.Nodes[0].Router()
+		var patient router.Writer
+		patient.SetGrace(true)
+		for writer, want := range map[*router.Writer]time.Duration{&patient: 19 * time.Second, {}: time.Second} {
+			write := &op.Set{Key: []byte(want.String())}
+			r.Do(t.Context(), []op.Op{&op.PessimisticLock{Txn: clustertest.Now(t, c.Nodes[0]), Names: []op.Name{write.Target()}, TTLMilli: 60_000, GraceMilli: 18_000}})
+			began := time.Now()
+			out := r.Do(router.WithWriter(t.Context(), writer), []op.Op{write})[0]
+			if took := time.Since(began).Round(time.Second); !out.Succeeded() || took != want {
+				t.Errorf("%+v after %v, want %v", out, took, want)
+			}
 		}
 	})
 }
