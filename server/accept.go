@@ -28,7 +28,7 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 	}
 	defer s.tasks.Leave()
 	defer context.AfterFunc(s.tasks.Context(), func() { ln.Close() })()
-	pause := acceptPauseMin
+	backoff := clock.NewBackoff(acceptPauseMin, acceptPauseMax)
 	for {
 		nc, err := ln.Accept()
 		switch {
@@ -41,11 +41,11 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 			return err
 		case err != nil:
 			s.count.acceptErrors.Add(1)
+			pause := backoff.Next()
 			s.sampled.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
 			clock.Pause(s.tasks.Context(), pause)
-			pause = min(2*pause, acceptPauseMax)
 		default:
-			pause = acceptPauseMin
+			backoff.Reset()
 			s.admit(nc, port)
 		}
 	}

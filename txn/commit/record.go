@@ -101,7 +101,7 @@ const resolvePause = 20 * time.Millisecond
 // resolveChunk is resolve for names that fit into one operation. It sends a Resolve again if that
 // has failed or exceeded one log entry, or if its partition was split.
 func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timestamp) bool {
-	for wait := resolvePause; len(names) > 0; {
+	for backoff := clock.NewBackoff(resolvePause, time.Second); len(names) > 0; {
 		parts := chunk.ByID(names, r.d.router.Partition)
 		ops := make([]op.Op, len(parts), len(parts)+1)
 		for i, part := range parts {
@@ -120,11 +120,9 @@ func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timesta
 		}
 		switch {
 		case progress:
-			wait = resolvePause
-		case len(names) > 0 && !clock.Pause(ctx, wait):
+			backoff.Reset()
+		case len(names) > 0 && !backoff.Pause(ctx):
 			return false
-		default:
-			wait = min(2*wait, time.Second)
 		}
 	}
 	return true

@@ -27,7 +27,7 @@ func (m *Manager) join(ctx context.Context) {
 		m.cfg.Logger.Info().Strs("join", m.cfg.Join).Int("bootstrap-expect", m.cfg.BootstrapExpect).
 			Msg("waiting for a cluster to join, or for all expected nodes to report that they are empty")
 	}
-	for wait := joinPauseMin; ; wait = min(2*wait, joinPauseMax) {
+	for backoff := clock.NewBackoff(joinPauseMin, joinPauseMax); ; {
 		err := m.joinOnce(ctx)
 		if err == nil {
 			m.setUnready(nil)
@@ -52,7 +52,7 @@ func (m *Manager) join(ctx context.Context) {
 			m.cfg.Logger.Warn().Str("reason", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to join the cluster")
 			warnAt, warned = now+joinWarnInterval, reason
 		}
-		if !clock.Pause(ctx, wait) {
+		if !backoff.Pause(ctx) {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -97,15 +98,15 @@ func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) 
 
 // revokeAt revokes the fast path on a node until that node leads the partition or ctx ends.
 func (s *Service) revokeAt(ctx context.Context, node string, id uint32) bool {
-	for wait := time.Millisecond; ; wait = min(2*wait, revokeRetryMax) {
+	for backoff := clock.NewBackoff(time.Millisecond, revokeRetryMax); ; {
 		changed := s.deps.Routes.UntilLeaderChange(id)
 		if s.deps.RevokeAt(ctx, node, id) {
 			return true
 		}
 		select {
 		case <-changed.Done():
-			wait = time.Millisecond // A remote leader becomes ready just after it is known here.
-		case <-time.After(wait):
+			backoff.Reset() // A remote leader becomes ready just after it is known here.
+		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
 			return false
 		}

@@ -96,7 +96,7 @@ const callTimeout = 2 * time.Second
 // replaced, so Run has to ask periodically.
 func (s *Service) Run(ctx context.Context) {
 	logged := ""
-	for wait := retryMin; s.awaitLeadership(ctx); wait = min(2*wait, retryMax) {
+	for backoff := clock.NewBackoff(retryMin, retryMax); s.awaitLeadership(ctx); {
 		var err error
 		if !s.cfg.Manual {
 			err = s.finalize(ctx, true)
@@ -108,7 +108,7 @@ func (s *Service) Run(ctx context.Context) {
 		if s.Pending() != nil {
 			_ = s.raiseToOldest(ctx) // The loop checks the effect.
 		}
-		if !clock.Pause(ctx, wait) {
+		if !backoff.Pause(ctx) {
 			return
 		}
 	}

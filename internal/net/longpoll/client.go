@@ -141,13 +141,13 @@ func (p *Pool) Sync() {
 func (p *Pool) Close() { p.loops.Stop() }
 
 func (p *Pool) maintain(node string) {
-	for backoff := minBackoff; p.keep(node); backoff = min(2*backoff, maxBackoff) {
+	for backoff := clock.NewBackoff(minBackoff, maxBackoff); p.keep(node); {
 		s := p.client.Subscribe(node)
 		s.wanted = func() bool { return p.wanted(node) }
 		if s.Run(p.loops.Context(), p.open(s)) {
-			backoff = minBackoff
+			backoff.Reset()
 		}
-		clock.Pause(p.loops.Context(), backoff)
+		backoff.Pause(p.loops.Context())
 	}
 }
 

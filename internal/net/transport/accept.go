@@ -19,11 +19,11 @@ const (
 // accept accepts connections until the listener is closed. It backs off after temporary errors,
 // such as running out of file descriptors.
 func (n *Network) accept() {
-	pause := acceptPauseMin
+	backoff := clock.NewBackoff(acceptPauseMin, acceptPauseMax)
 	for {
 		raw, err := n.cfg.Listener.Accept()
 		if err == nil {
-			pause = acceptPauseMin
+			backoff.Reset()
 			n.admit(raw)
 			continue
 		}
@@ -33,10 +33,9 @@ func (n *Network) accept() {
 		if n.warned.allow("accept") {
 			n.log.Error().Err(err).Msg("failed to accept a peer connection; retrying")
 		}
-		if !clock.Pause(n.ctx, pause) {
+		if !backoff.Pause(n.ctx) {
 			return
 		}
-		pause = min(2*pause, acceptPauseMax)
 	}
 }
 

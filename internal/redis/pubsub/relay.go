@@ -195,7 +195,7 @@ func (r *Relay) drop(q *queue) {
 
 // drain sends the batches of a queue until it is empty.
 func (r *Relay) drain(node string, q *queue) {
-	pause := retryFirst
+	backoff := clock.NewBackoff(retryFirst, retryMax)
 	for {
 		b := r.seal(q)
 		began := time.Now()
@@ -206,14 +206,13 @@ func (r *Relay) drain(node string, q *queue) {
 			if !r.acknowledge(q, b.number) {
 				return
 			}
-			pause = retryFirst
+			backoff.Reset()
 			continue
 		}
 		if !r.fail(node, q, began) {
 			return
 		}
-		clock.Pause(r.ctx, pause)
-		pause = min(2*pause, retryMax)
+		backoff.Pause(r.ctx)
 	}
 }
 

@@ -27,7 +27,7 @@ const (
 // during the request.
 func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request func() error) error {
 	began := time.Now()
-	for pause := s3RetryPauseMin; ; pause = min(2*pause, s3RetryPauseMax) {
+	for backoff := clock.NewBackoff(s3RetryPauseMin, s3RetryPauseMax); ; {
 		api := b.api.Load()
 		err := request()
 		superseded := b.api.Load() != api
@@ -36,7 +36,7 @@ func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request 
 			return err
 		case time.Since(began) >= b.retryFor:
 			return fmt.Errorf("still failing after %v: %w", b.retryFor, err)
-		case !clock.Pause(ctx, pause):
+		case !backoff.Pause(ctx):
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, progress func(op.Ti
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	out := s.readBacklog(reads, &o)
-	for backoff := router.BackoffMin; transient(out.Err) && clock.Pause(reads, backoff); backoff = min(2*backoff, time.Second) {
+	for backoff := clock.NewBackoff(router.BackoffMin, time.Second); transient(out.Err) && backoff.Pause(reads); {
 		out = s.readBacklog(reads, &o)
 	}
 	switch {

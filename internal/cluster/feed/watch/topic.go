@@ -256,7 +256,7 @@ func (t *topic) removeIfIdle() bool {
 func (t *topic) read() {
 	round := t.beginRound()
 	defer t.endRound()
-	for backoff := router.BackoffMin; ; backoff = min(2*backoff, time.Second) {
+	for backoff := clock.NewBackoff(router.BackoffMin, time.Second); ; {
 		since, upTo := t.interval(&round)
 		if len(round) == 0 {
 			return
@@ -269,7 +269,7 @@ func (t *topic) read() {
 		}
 		switch {
 		case transient(out.Err), out.Err != nil && t.s.ctx.Err() != nil:
-			if !clock.Pause(t.s.ctx, backoff) {
+			if !backoff.Pause(t.s.ctx) {
 				return
 			}
 			round = t.beginRound()
@@ -281,7 +281,7 @@ func (t *topic) read() {
 		if t.deliver(round, since, &out.Result) {
 			return
 		}
-		backoff = router.BackoffMin
+		backoff.Reset()
 	}
 }
 
