@@ -26,7 +26,7 @@ func keyRows() []command.Row {
 		command.Keyed(1, 1, 1, "RO access",
 			command.Row{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", Parse: parseKGet,
 				Summary: "Return a key's value, now or at an earlier revision or time. A collection is returned whole. META " +
-					"returns a map of value, revision, timestamp, ttl-ms and, for an attached key, lease."},
+					"returns a map of value, revision, timestamp and ttl-ms, with lease for an attached key and type for a collection."},
 			command.Row{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision]",
 				Complexity: command.Linear("versions"), Parse: parseKHistory,
 				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
@@ -131,10 +131,12 @@ var replyMeta = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 
 func writeMeta(w *resp.Writer, a command.ReplyInput) error {
 	r := a.First()
-	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)},
-		{"lease", r.Key().Lease}}
-	if r.Key().Lease == 0 {
-		fields = fields[:len(fields)-1]
+	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)}}
+	if lease := r.Key().Lease; lease != 0 {
+		fields = append(fields, command.Map{{"lease", lease}}...)
+	}
+	if t := r.Key().Type; t.IsCollection() {
+		fields = append(fields, command.Map{{"type", t.Info().Name}}...)
 	}
 	w.Map(1 + len(fields))
 	w.BulkString("value")

@@ -78,12 +78,12 @@ func shellIfHeld(t *testing.T, s *framework.Server) {
 	prints(t, s, "010011kept\n", 0, append(single, "sh", "-c", script, program, "a")...)
 	c := connect(t, s.Listen)
 	defer do(t, c, "ACL", "SETUSER", "default", "+@all")
-	for _, denied := range []string{"-lockinfo", "-lockassert"} { // Either command suffices.
-		do(t, c, "ACL", "SETUSER", "default", "+@all", denied)
-		for _, taken := range []string{"a", "z z", "b"} {
-			prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
-		}
+	do(t, c, "ACL", "SETUSER", "default", "-lockinfo")
+	for _, taken := range []string{"a", "z z", "b"} {
+		prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
 	}
+	do(t, c, "ACL", "SETUSER", "default", "+@all", "-lockassert")
+	prints(t, s, "77kept\n", 0, append(nested, "sh", "-c", `"$0" kv set fenced denied --if-held; printf $?; "$0" kv get fenced`, program)...)
 }
 
 // A server that allows the clients' default TTL, but not that of a job, runs jobs with the former.

@@ -3,13 +3,13 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 )
 
 // headStartMax is how long chooseServer waits for the first address before it also asks the others.
@@ -26,7 +26,7 @@ const (
 	stateUnknown     serverState = iota // has not replied
 	stateRefused                        // has refused the client, but is not the only server that was asked
 	stateLeaderless                     // knows no leader of some partition, as when it is cut off
-	stateUndisclosed                    // has refused the command, or is older than 1.8.0
+	stateUndisclosed                    // has refused the command, as a proxy may
 	stateServing                        // knows a leader of every partition
 )
 
@@ -83,16 +83,17 @@ func withNodeAddresses(ctx context.Context, o client.Options, lookup func(contex
 //
 // The answered HELLO does not count against --timeout, so a timeout that suffices for the request alone suffices on any link.
 func (c *session) chooseServer() error {
-	if len(c.options.Addrs) == 1 {
+	if len(c.Options.Addrs) == 1 {
 		return nil
 	}
 	began := time.Now()
-	best := bestCandidate(c.ctx, c.options, c.timeout)
-	c.timeout -= time.Since(began)
+	best := bestCandidate(c.ctx, c.Options, c.Timeout)
+	c.Timeout -= time.Since(began)
 	if best.state != stateUnknown {
-		c.timeout += best.took
-		c.client, c.greeted = best.client, best.state == stateServing
-		c.options = startingAt(c.options, slices.Index(c.options.Addrs, best.client.Addr()))
+		c.Timeout += best.took
+		c.Close()
+		c.Client, c.greeted = best.client, best.state == stateServing
+		c.Options = startingAt(c.Options, slices.Index(c.Options.Addrs, best.client.Addr()))
 	}
 	return clientFailure(best.refusal)
 }
@@ -100,8 +101,8 @@ func (c *session) chooseServer() error {
 // chooseServerForMany is chooseServer for a subcommand whose --timeout applies to each of its requests. The choice does
 // not shorten them.
 func (c *session) chooseServerForMany() error {
-	timeout := c.timeout
-	defer func() { c.timeout = timeout }()
+	timeout := c.Timeout
+	defer func() { c.Timeout = timeout }()
 	return c.chooseServer()
 }
 
@@ -178,9 +179,7 @@ func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate)
 	case replies[0].Err() != nil:
 		c.state = stateUndisclosed
 		c.client.Close() // The server may have rejected the connection.
-	case replies[0].Field("cluster-state") == nil:
-		c.state = stateUndisclosed
-	case replies[0].Field("cluster-state").Text == "ok":
+	case cmp.Or(replies[0].Field("cluster-state"), &client.Reply{}).Text == "ok":
 		c.state = stateServing
 	default:
 		c.state = stateLeaderless
@@ -194,8 +193,7 @@ func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate)
 
 // demandsLogin reports whether err comes from a server that has a password, or from one in protected mode.
 func demandsLogin(err error) bool {
-	server, ok := errors.AsType[*client.ServerError](err)
-	return ok && (server.Prefix() == "NOAUTH" || server.Prefix() == "DENIED")
+	return remote.HasPrefix(err, "NOAUTH", "DENIED")
 }
 
 // startingAt returns o with its addresses rotated, so that the one with an index comes first.

@@ -20,6 +20,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/redis/resp"
 )
@@ -39,7 +40,6 @@ const (
 	infoOK      = "*2\r\n+cluster-state\r\n+ok"
 	infoFail    = "*2\r\n+cluster-state\r\n+fail"
 	infoRefused = "-ERR Syntax error"
-	infoMissing = "*0"
 	clusterDown = "-CLUSTERDOWN no leader"
 )
 
@@ -104,8 +104,7 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		frozen     = stubNode{frozen: true}
 		cutOff     = stubNode{info: infoFail, reply: clusterDown, writeTime: requestTimeout}
 		justCutOff = stubNode{info: infoOK, reply: clusterDown, writeTime: requestTimeout}
-		old        = stubNode{info: infoRefused, reply: ":1"}
-		oldCutOff  = stubNode{info: infoMissing, reply: clusterDown, writeTime: requestTimeout}
+		proxied    = stubNode{info: infoRefused, reply: ":1"}
 		partlyLed  = stubNode{info: infoFail, reply: ":1"}
 		slowDisk   = stubNode{info: infoOK, reply: ":1", writeTime: 9900 * time.Millisecond}
 		distant    = stubNode{info: infoOK, reply: ":1", roundTrip: 1500 * time.Millisecond}
@@ -129,9 +128,7 @@ func TestWriteChoosesItsServer(t *testing.T) {
 		"two bad nodes":              {nodes: []stubNode{frozen, cutOff, healthy}, writtenTo: "c", within: s},
 		"short timeout":              {nodes: []stubNode{frozen, healthy}, timeout: s, writtenTo: "b", within: s / 4},
 		"just cut off":               {nodes: []stubNode{justCutOff, healthy}, writtenTo: "ab", within: 6 * s},
-		"old server, cut off":        {nodes: []stubNode{oldCutOff, old}, writtenTo: "ab", within: 6 * s},
-		"old server, frozen":         {nodes: []stubNode{frozen, old}, writtenTo: "b", within: s},
-		"old server, no majority":    {nodes: []stubNode{oldCutOff, oldCutOff}, code: exit.Unavailable, writtenTo: "ab", within: 11 * s},
+		"proxy, frozen":              {nodes: []stubNode{frozen, proxied}, writtenTo: "b", within: s},
 		"no majority":                {nodes: []stubNode{cutOff, frozen, frozen}, code: exit.Unavailable, writtenTo: "a", within: 7 * s},
 		"all frozen":                 {nodes: []stubNode{frozen, frozen}, code: exit.Unavailable, within: 10 * s},
 		"other partition is down":    {nodes: []stubNode{partlyLed, partlyLed}, writtenTo: "a"},
@@ -160,7 +157,7 @@ func TestWriteChoosesItsServer(t *testing.T) {
 				serving.Go(func() {
 					x.nodes[addr[0]-'a'].serve(theirs, func(greeted bool) {
 						if !greeted {
-							t.Error("no HELLO precedes the write, so it would wait for a grace")
+							t.Error("no HELLO precedes the write, so a planned stop could leave it in doubt")
 						}
 						if !x.repeatable || !strings.Contains(writtenTo, addr) {
 							writtenTo += addr
@@ -169,11 +166,11 @@ func TestWriteChoosesItsServer(t *testing.T) {
 				})
 				return ours, nil
 			}
-			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: cmp.Or(x.timeout, callTimeoutDefault)}
+			c := &session{invocation: &invocation{ctx: t.Context()}, Conn: remote.New(remote.Server{Options: o, Timeout: cmp.Or(x.timeout, callTimeoutDefault)})}
 			began := time.Now()
 			_, err := c.call(x.repeatable, "SEQNEXT", "s")
 			took := time.Since(began)
-			c.close()
+			c.Close()
 			synctest.Wait()
 			serving.Wait()
 			if exit.Code(err) != x.code || writtenTo != x.writtenTo || took > x.within {
@@ -204,8 +201,8 @@ func TestTimeoutOfTheWriteAloneSuffices(t *testing.T) {
 		}
 		alone := time.Since(began)
 
-		c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: alone + time.Millisecond}
-		defer c.close()
+		c := &session{invocation: &invocation{ctx: t.Context()}, Conn: remote.New(remote.Server{Options: o, Timeout: alone + time.Millisecond})}
+		defer c.Close()
 		began = time.Now()
 		if _, err := c.call(false, "SEQNEXT", "s"); err != nil || time.Since(began) != alone+roundTrip {
 			t.Errorf("the write returned %v after %v, want success after %v", err, time.Since(began), alone+roundTrip)
@@ -243,7 +240,7 @@ func TestDeadlineFollowsTheChoice(t *testing.T) {
 			}}
 			defer time.Sleep(time.Hour) // The nodes end.
 			c := newSession(&invocation{Context: cli.NewContext(nil, flags, nil), ctx: t.Context(), args: []string{"KSET", "k", "v"}}, o)
-			defer c.close()
+			defer c.Close()
 			began := time.Now()
 			if err := request(c); err == nil || time.Since(began) != timeout+roundTrip {
 				t.Errorf("%s: got %v after %v, want an error after %v", name, err, time.Since(began), timeout+roundTrip)
@@ -310,7 +307,7 @@ func TestOnlyPoolsNameThemselves(t *testing.T) {
 	}
 	app := program{}.app()
 	app.Commands = append(app.Commands, callCommand("check", "", "", 0, 0, func(c *session) error {
-		pool := client.NewPool(c.options)
+		pool := client.NewPool(c.Options)
 		defer pool.Close()
 		info, err := pool.Do(t.Context(), "CLIENT", "INFO")
 		if !strings.Contains(info.Text, "lib-name=kahuna-cli ") {

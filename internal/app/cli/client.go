@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/remote"
 )
 
 // clientFlags returns the flags of every subcommand that connects to a server.
@@ -41,12 +42,8 @@ func jsonFlag() cli.Flag { return &cli.BoolFlag{Name: "json", Usage: "print JSON
 
 const callTimeoutDefault = 10 * time.Second
 
-// unreachableTimeout is how long a request waits for a server that refuses connections, for example
-// during a restart.
-const unreachableTimeout = 3 * time.Second
-
 func timeoutFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to retry; at most %v if no server accepts a connection", unreachableTimeout), Value: callTimeoutDefault}
+	return &cli.DurationFlag{Name: "timeout", Usage: fmt.Sprintf("how long to retry; at most %v if no server accepts a connection", remote.UnreachableTimeout), Value: callTimeoutDefault}
 }
 
 // action runs a subcommand.

@@ -20,8 +20,6 @@ import (
 )
 
 // libraryName names the pools of the subcommands. The server gives it no writers' grace, which can exceed --timeout.
-// A connection outside a pool sends HELLO for the same effect. It has no name, because a name changes what kahuna cli
-// gets from the cluster port.
 const libraryName = "kahuna-cli"
 
 // variable returns the environment's value for a flag. It returns "" if there is none, or if another flag overrides it.

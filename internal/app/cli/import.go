@@ -167,11 +167,11 @@ func importKeys(c *invocation) error {
 	c.ctx = ctx
 	target := newDataSession(c, o.Target)
 	err = target.chooseServer()
-	target.close()
+	target.Close()
 	if err != nil {
 		return fmt.Errorf("target: %w", err)
 	}
-	o.Target = target.options
+	o.Target = target.Options
 	r, err := importer.Run(ctx, o)
 	copied, skipped := r.Counts()
 	switch {

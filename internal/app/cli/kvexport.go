@@ -48,7 +48,7 @@ func kvExport(c *session) error {
 	if err != nil {
 		return err
 	}
-	o := kvcopy.ExportOptions{Server: kvcopy.Server{Options: c.options, Timeout: c.timeout}, Prefix: strings.Join(c.args, "")}
+	o := kvcopy.ExportOptions{Server: c.Server, Prefix: strings.Join(c.args, "")}
 	o.At, err = exportTime(c, "as-of", o.Prefix)
 	if err != nil {
 		return err

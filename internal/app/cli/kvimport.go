@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/kvcopy"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
 )
 
@@ -52,7 +53,7 @@ func kvImport(c *session) error {
 	if err := c.chooseServerForMany(); err != nil {
 		return err
 	}
-	o.Server = kvcopy.Server{Options: c.options, Timeout: c.timeout}
+	o.Server = c.Server
 	progress, escape := newProgressLine(c.log), escaperFor(c.out)
 	if o.DryRun && text.IsTerminal(c.out) {
 		progress = progressLine{} // It would overwrite the output.
@@ -75,7 +76,7 @@ func kvImport(c *session) error {
 	report, err := kvcopy.Import(ctx, o, file)
 	progress.clear()
 	if err != nil {
-		return cmp.Or(explainImport(ctx, hintTLS(&c.options, err), &report), out.Flush())
+		return cmp.Or(explainImport(ctx, err, &report), out.Flush())
 	}
 	if err := cmp.Or(printImportCounts(c, file, &report), out.Flush()); err != nil {
 		return err
@@ -144,7 +145,7 @@ func explainImport(ctx context.Context, err error, r *kvcopy.ImportReport) error
 		code = exit.Refused
 	case ctx.Err() != nil:
 		code, err = exit.No, errors.New("interrupted")
-	case replyPrefix(err) == "NOTHELD":
+	case remote.HasPrefix(err, "NOTHELD"):
 		code, err = exit.No, errors.New("a surrounding lock is no longer held")
 	case code == exit.Uncertain || code == exit.Unavailable:
 		code = exit.Unavailable

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -63,10 +63,9 @@ func fixedTime(c *session, flag string) (string, error) {
 		if err == nil {
 			return strconv.FormatInt(replies[0].Int, 10), nil
 		}
-		if replyPrefix(err) != "NOPERM" {
+		if !remote.HasPrefix(err, "NOPERM") {
 			return "", err
 		}
-		c.client.Close() // If only ROLLBACK was denied, the transaction is still open.
 		offsetMilli, err = strconv.ParseInt(at, 10, 64)
 		if err != nil {
 			return "", err
@@ -104,7 +103,7 @@ func printEntry(c *session, escape escaper, entry *client.Reply) error {
 		return c.print(escape.key(entry.Text), map[string]any{"key": entry.Text})
 	}
 	if len(entry.Parts) < 3 {
-		return errors.New("malformed reply to KPREFIX")
+		return remote.Malformed("KPREFIX")
 	}
 	key, value := entry.Parts[0].Text, &entry.Parts[1]
 	line, object := escape.key(key), map[string]any{"key": key}

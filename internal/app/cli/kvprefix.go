@@ -11,6 +11,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
 	"kahuna/internal/op"
 )
@@ -105,7 +106,7 @@ func (d *prefixDeletion) printKeys(keys []string) error {
 func (d *prefixDeletion) deleteAll(keys []string, stop <-chan os.Signal) error {
 	defer d.progress.clear()
 	if len(d.holds) > 0 {
-		d.pool = client.NewPool(d.options)
+		d.pool = client.NewPool(d.Options)
 		defer d.pool.Close()
 	}
 	for rest := keys; len(rest) > 0; {
@@ -139,7 +140,7 @@ func (d *prefixDeletion) list() (keys []string, err error) {
 	d.listedAt, err = d.timestamp()
 	if err == nil {
 		asOf = []string{"ASOF", fmt.Sprint(uint64(d.listedAt))}
-	} else if replyPrefix(err) != "NOPERM" {
+	} else if !remote.HasPrefix(err, "NOPERM") {
 		return nil, err
 	}
 	call := []string{"KPREFIX", d.prefix, "KEYSONLY", "LIMIT", "1000"}
@@ -183,7 +184,7 @@ func (d *prefixDeletion) deleteBatch(keys []string) (int64, error) {
 		reply, err := d.write(false, del...)
 		return reply.Int, err
 	}
-	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+	ctx, cancel := context.WithTimeout(d.ctx, d.Timeout)
 	defer cancel()
 	// An optimistic transaction would keep conflicting with a busy writer of any of the keys.
 	return d.commitFenced(ctx, d.pool, client.TxnOptions{Pessimistic: true}, d.holds, del)
@@ -196,7 +197,7 @@ func (d *prefixDeletion) explain(err error, batchKeys int) error {
 	switch {
 	case errors.Is(err, errHoldEnded):
 		return exit.With(exit.No, fmt.Errorf("stopped after deleting %s: a surrounding lock is no longer held", done))
-	case replyPrefix(err) == "NOPERM":
+	case remote.HasPrefix(err, "NOPERM"):
 		return exit.With(code, fmt.Errorf("stopped after deleting %s: %w", done, err))
 	case code == exit.Uncertain:
 		done += fmt.Sprintf(", and possibly up to %d more", batchKeys)

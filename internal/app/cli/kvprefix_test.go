@@ -17,6 +17,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/lockrun"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/redis/resp"
 )
 
@@ -110,8 +111,8 @@ func TestPrefixDeletion(t *testing.T) {
 				serving.Go(func() { server.serve(t, theirs) })
 				return ours, nil
 			}
-			c := &session{invocation: &invocation{ctx: t.Context()}, client: client.New(o), options: o, timeout: callTimeoutDefault}
-			defer c.close()
+			c := &session{invocation: &invocation{ctx: t.Context()}, Conn: remote.New(remote.Server{Options: o, Timeout: callTimeoutDefault})}
+			defer c.Close()
 			var progress strings.Builder
 			d := &prefixDeletion{session: c, prefix: "p", progress: progressLine{&progress}}
 			if slices.Contains(x.steps, begin) {

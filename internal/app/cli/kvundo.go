@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
 )
 
@@ -30,7 +31,7 @@ func (d *prefixDeletion) logUndo() {
 	// A batch with an unknown outcome may still commit, so the period then ends when the user runs the command.
 	end, retention := openEnd, "the time of history-retention-ms (1d by default)"
 	if !d.inDoubt {
-		d.timeout = min(d.timeout, unreachableTimeout)
+		d.Timeout = min(d.Timeout, remote.UnreachableTimeout)
 		if now, err := d.timestamp(); err == nil {
 			end = fmt.Sprint(uint64(now))
 			retention = cmp.Or(d.retention(), retention)
@@ -87,10 +88,10 @@ func (c *session) repeatConnection() (program, flags string) {
 		add("addr", strings.Join(addrs, ","))
 	}
 	add("config", c.String("config"))
-	if c.options.DB != 0 || c.variable("db") != "" {
-		add("db", strconv.Itoa(c.options.DB))
+	if c.Options.DB != 0 || c.variable("db") != "" {
+		add("db", strconv.Itoa(c.Options.DB))
 	}
-	add("user", c.options.User)
+	add("user", c.Options.User)
 	if !c.passwordIsLost() {
 		add("password-file", c.option("password-file"))
 	}

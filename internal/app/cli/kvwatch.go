@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/remote"
 )
 
 // watchBlock is how long each KCHANGES request of kv watch blocks.
@@ -66,7 +66,7 @@ func kvWatch(c *session) error {
 		for i := range changes {
 			e, ok := parseChangeEntry(&changes[i], c.Bool("meta"))
 			if !ok {
-				return errors.New("malformed reply to KCHANGES")
+				return remote.Malformed("KCHANGES")
 			}
 			if reached() && e.timestamp.Int != last {
 				break
@@ -103,7 +103,7 @@ func printInitial(c *session, escape escaper, at string) error {
 		// KEYSONLY would omit the revisions.
 		return printPages(c, out, []string{"KPREFIX", c.args[0], "ASOF", at, "LIMIT", "1000"}, func(entry *client.Reply) error {
 			if len(entry.Parts) < 3 {
-				return errors.New("malformed reply to KPREFIX")
+				return remote.Malformed("KPREFIX")
 			}
 			return printKey(&entry.Parts[0], &entry.Parts[1], &entry.Parts[2])
 		})
@@ -114,7 +114,7 @@ func printInitial(c *session, escape escaper, at string) error {
 	}
 	value, revision := replies[0].Field("value"), replies[0].Field("revision")
 	if value == nil || revision == nil {
-		return errors.New("malformed reply to KGET")
+		return remote.Malformed("KGET")
 	}
 	return cmp.Or(printKey(&client.Reply{Text: c.args[0]}, value, revision), out.Flush())
 }
@@ -122,16 +122,14 @@ func printInitial(c *session, escape escaper, at string) error {
 // readChanges returns one page of changes, and the timestamp up to which it is complete.
 func readChanges(c *session, options []string) (position int64, changes []client.Reply, err error) {
 	timeout := c.Duration("timeout")
-	ctx, cancel := context.WithTimeout(c.ctx, watchBlock+timeout)
-	defer cancel()
 	call := []string{"KCHANGES", c.args[0]}
 	call = c.appendOption(call, "EXACT", "exact")
 	call = c.appendOption(call, "KEYSONLY", "keys-only")
 	call = c.appendOption(call, "META", "meta")
 	var replies []client.Reply
 	policy := client.Policy{Attempt: watchBlock + timeout/2, Unreachable: timeout, Repeatable: true}
-	err = c.client.Try(ctx, policy, func(ctx context.Context) (err error) {
-		replies, err = c.pipeline(ctx, slices.Concat(call, options))
+	err = c.TryRESP3(c.ctx, watchBlock+timeout, policy, func(ctx context.Context) (err error) {
+		replies, err = c.Send(ctx, slices.Concat(call, options))
 		options = options[:min(len(options), 2)] // too little time may be left for a retry to block
 		return err
 	})
@@ -139,7 +137,7 @@ func readChanges(c *session, options []string) (position int64, changes []client
 		return 0, nil, clientFailure(err)
 	}
 	if len(replies[0].Parts) != 2 {
-		return 0, nil, errors.New("malformed reply to KCHANGES")
+		return 0, nil, remote.Malformed("KCHANGES")
 	}
 	return replies[0].Parts[0].Int, replies[0].Parts[1].Parts, nil
 }

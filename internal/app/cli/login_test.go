@@ -72,7 +72,7 @@ func TestSettingsFileLogsIn(t *testing.T) {
 	for listen, want := range map[string]string{addr: "secret", "127.0.0.1:1": ""} {
 		app := program{environ: []string{"KAHUNA_CONFIG=" + settingsFile(t, listen, "secret")}}.app()
 		app.Commands = append(app.Commands, callCommand("check", "", "", 0, 0, func(c *session) error {
-			if got := c.options.Addrs[0]; got != config.Default().Listen {
+			if got := c.Options.Addrs[0]; got != config.Default().Listen {
 				t.Errorf("KAHUNA_CONFIG has changed the address to %s", got)
 			}
 			password := c.passwordOnDemand(client.Options{Addrs: []string{addr}})

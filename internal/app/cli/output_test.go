@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"kahuna/client"
@@ -62,13 +63,15 @@ func TestUserTextIsEscaped(t *testing.T) {
 }
 
 func TestTerminalGetsNoControlCharacters(t *testing.T) {
-	device, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device, like a terminal
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer device.Close()
-	if got, want := escaperFor(device)("a\n\t\x1b\xff"), `a\n\t\x1b\xff`; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	for name, want := range map[string]string{"/dev/ptmx": `a\n\t\x1b\xff`, os.DevNull: `a\n` + "\t\x1b\xff"} {
+		device, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NOCTTY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer device.Close()
+		if got := escaperFor(device)("a\n\t\x1b\xff"); got != want {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
 	}
 }
 

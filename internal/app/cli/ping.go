@@ -42,7 +42,7 @@ func ping(c *invocation) error {
 
 func sendPing(c *session) error {
 	began := time.Now()
-	reply, err := c.client.Do(c.ctx, "PING")
+	reply, err := c.Client.Do(c.ctx, "PING")
 	switch refusal := (*client.ServerError)(nil); {
 	case errors.As(err, &refusal) && refusal.Prefix() == "NOAUTH":
 		err = nil // a server that requires a password is alive
@@ -50,9 +50,9 @@ func sendPing(c *session) error {
 		err = fmt.Errorf("unexpected reply to PING: %.100q", reply.Text)
 	}
 	if err != nil {
-		return exit.With(exit.Unavailable, hintTLS(&c.options, err))
+		return exit.With(exit.Unavailable, c.HintTLS(err))
 	}
-	return c.print("PONG", map[string]any{"addr": c.client.Addr(), "reply": "PONG", "microseconds": time.Since(began).Microseconds()})
+	return c.print("PONG", map[string]any{"addr": c.Client.Addr(), "reply": "PONG", "microseconds": time.Since(began).Microseconds()})
 }
 
 // pingReady exits with 0 only if the server can serve commands.
@@ -74,14 +74,14 @@ func pingReady(c *invocation) error {
 
 // requestTimestamp checks a remote server, whose admin port is unknown. A timestamp needs a quorum.
 func requestTimestamp(c *session) error {
-	_, err := c.client.Do(c.ctx, "TIMESTAMP")
+	_, err := c.Client.Do(c.ctx, "TIMESTAMP")
 	if err == nil {
-		return c.print("ready", map[string]any{"addr": c.client.Addr(), "reply": "ready"})
+		return c.print("ready", map[string]any{"addr": c.Client.Addr(), "reply": "ready"})
 	}
 	if failure := clientFailure(err); exit.Code(failure) == exit.NoPermission {
 		return failure
 	}
-	return exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", hintTLS(&c.options, err)))
+	return exit.With(exit.Unavailable, fmt.Errorf("not ready: %w", c.HintTLS(err)))
 }
 
 func getReadyz(ctx context.Context, addr string, own *config.Config) (err error) {

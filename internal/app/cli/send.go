@@ -126,7 +126,7 @@ func send(c *invocation) error {
 		open = newDataSession
 	}
 	s := open(c, o)
-	defer s.close()
+	defer s.Close()
 	return s.sendArgs()
 }
 
@@ -140,13 +140,13 @@ func (c *session) sendArgs() error {
 	ctx := c.ctx
 	if c.IsSet("timeout") {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
 	if _, err := c.read(); err != nil { // This connects, and selects RESP3.
 		return err
 	}
-	reply, err := c.client.Do(ctx, c.args...)
+	reply, err := c.Client.Do(ctx, c.args...)
 	if client.Uncertain(err) && reply.Err() == nil {
 		err = fmt.Errorf("%w; the command may have taken effect", err)
 	}
@@ -165,7 +165,7 @@ func (c *session) sendArgs() error {
 // printMessages prints what the server sends until the deadline of ctx. It does not reconnect, because that would hide a gap.
 func (c *session) printMessages(ctx context.Context) error {
 	for {
-		message, err := c.client.Do(ctx) // The server ignores an empty command, so this returns the next message.
+		message, err := c.Client.Do(ctx) // The server ignores an empty command, so this returns the next message.
 		if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 			return nil
 		}

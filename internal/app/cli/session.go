@@ -1,41 +1,34 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"slices"
 	"time"
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/remote"
 )
 
 // session is an invocation with a client, which connects on first use.
 type session struct {
 	*invocation
-	client  *client.Client
-	options client.Options
-	// timeout is the time for a request with its retries: --timeout, less what chooseServer has used.
-	timeout time.Duration
+	// Conn.Timeout is --timeout, less what chooseServer has used.
+	*remote.Conn
 	// greeted is set if the HELLO of chooseServer serves for the next write.
 	greeted bool
 }
 
 func newSession(c *invocation, o client.Options) *session {
-	return &session{invocation: c, client: client.New(o), options: o, timeout: c.Duration("timeout")}
+	return &session{invocation: c, Conn: remote.New(remote.Server{Options: o, Timeout: c.Duration("timeout")})}
 }
 
 // newDataSession is newSession for a subcommand that any node may serve.
 func newDataSession(c *invocation, o client.Options) *session {
 	return newSession(c, withNodeAddresses(c.ctx, o, net.DefaultResolver.LookupHost))
 }
-
-// close closes the current client, which chooseServer may have replaced.
-func (c *session) close() { c.client.Close() }
 
 // connected returns an action that runs fn with a client for the connection flags.
 func connected(fn func(*session) error) action {
@@ -49,22 +42,9 @@ func connected(fn func(*session) error) action {
 			open = newSession
 		}
 		s := open(c, o)
-		defer s.close()
+		defer s.Close()
 		return fn(s)
 	}
-}
-
-// try retries a request until it succeeds, the policy forbids another attempt, or --timeout expires.
-func (c *session) try(policy client.Policy, request func(context.Context) error) error {
-	return c.tryFor(c.timeout, policy, request)
-}
-
-// tryFor is try with another timeout.
-func (c *session) tryFor(timeout time.Duration, policy client.Policy, request func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(c.ctx, timeout)
-	defer cancel()
-	policy.Unreachable = unreachableTimeout
-	return hintTLS(&c.options, c.client.Try(ctx, policy, request))
 }
 
 // call sends one write and returns its reply. It retries errors that guarantee no effect and, if
@@ -78,15 +58,15 @@ func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err
 
 // write is call for a session that has chosen its server.
 func (c *session) write(repeatable bool, args ...string) (reply client.Reply, err error) {
-	timeout := c.timeout
+	timeout := c.Timeout
 	policy := client.Policy{Repeatable: repeatable, Attempt: timeout}
-	if len(c.options.Addrs) > 1 && !repeatable {
+	if len(c.Options.Addrs) > 1 && !repeatable {
 		// The write can still find its node cut off. CLUSTERDOWN takes just over half of the default timeout, and Try
 		// begins no attempt that has less time than the previous one took. So a retry may end a little later.
 		timeout += min(timeout/10, time.Second)
 	}
 	var uncertain error
-	err = c.tryFor(timeout, policy, func(ctx context.Context) (err error) {
+	err = c.Try(c.ctx, timeout, policy, func(ctx context.Context) (err error) {
 		began := time.Now()
 		if err := c.greet(ctx); err != nil {
 			return err
@@ -94,7 +74,7 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 		deadline, _ := ctx.Deadline()
 		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(time.Since(began))) // HELLO does not count; see chooseServer.
 		defer cancel()
-		reply, err = c.client.Do(ctx, args...)
+		reply, err = c.Client.Do(ctx, args...)
 		if client.Uncertain(err) {
 			uncertain = err
 		}
@@ -106,14 +86,14 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 	return reply, clientFailure(err)
 }
 
-// greet sends HELLO before a write; see libraryName. After REPLYTIME, a stopping server refuses the write.
+// greet sends HELLO with REPLYTIME before a write, which a stopping server then refuses instead of leaving it in doubt.
 // A server that does not reply counts as unreachable, because it has not got the write.
 func (c *session) greet(ctx context.Context) error {
 	if c.greeted {
 		c.greeted = false
 		return nil
 	}
-	replies, err := c.client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
+	replies, err := c.Client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
 	switch {
 	case client.Uncertain(err):
 		return &client.UnreachableError{Err: err}
@@ -123,60 +103,29 @@ func (c *session) greet(ctx context.Context) error {
 	return err
 }
 
-// read pipelines read-only commands, and retries them until all succeed. An unknown outcome only
-// means that the server is unavailable.
-func (c *session) read(commands ...[]string) (replies []client.Reply, err error) {
-	policy := client.Policy{Repeatable: true, Harmless: true}
-	if len(c.options.Addrs) > 1 {
-		policy.Attempt = c.timeout / 2 // leaves time for another server
-	}
-	err = c.try(policy, func(ctx context.Context) (err error) {
-		replies, err = c.pipeline(ctx, commands...)
-		return err
-	})
-	if client.Uncertain(err) {
-		return nil, exit.With(exit.Unavailable, err)
-	}
-	return replies, clientFailure(err)
-}
-
-// pipeline sends commands once in RESP3, which distinguishes a hash from a list. An error reply is an
-// error.
-func (c *session) pipeline(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
-	if _, err := c.client.Do(ctx, "HELLO", "3"); err != nil {
-		return nil, err
-	}
-	replies, err := c.client.Pipeline(ctx, commands...)
-	for i := range replies {
-		err = cmp.Or(err, replies[i].Err())
-	}
-	return replies, err
+// read pipelines read-only commands, and retries them until all succeed.
+func (c *session) read(commands ...[]string) ([]client.Reply, error) {
+	replies, err := c.Read(c.ctx, commands...)
+	return replies, readFailure(err)
 }
 
 // page reads a reply that consists of a position and a list of entries.
 func (c *session) page(command ...string) (next client.Reply, entries []client.Reply, err error) {
-	replies, err := c.read(command)
-	if err != nil {
-		return next, nil, err
-	}
-	if len(replies[0].Parts) != 2 {
-		return next, nil, fmt.Errorf("malformed reply to %s", command[0])
-	}
-	return replies[0].Parts[0], replies[0].Parts[1].Parts, nil
+	next, entries, err = c.Page(c.ctx, command...)
+	return next, entries, readFailure(err)
 }
 
-// hintTLS adds a hint if the server closed a plaintext connection without replying.
-func hintTLS(o *client.Options, err error) error {
-	broken := (*client.BrokenError)(nil)
-	if o.TLS == nil && errors.As(err, &broken) && errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w (if the server requires TLS, use --tls or --tls-ca)", err)
+// readFailure is clientFailure for a read, whose unknown outcome only means that the server is unavailable.
+func readFailure(err error) error {
+	if client.Uncertain(err) {
+		return exit.With(exit.Unavailable, err)
 	}
-	return err
+	return clientFailure(err)
 }
 
 // clientFailure attaches the exit code to a client error.
 func clientFailure(err error) error {
-	server := (*client.ServerError)(nil)
+	_, replied := errors.AsType[*client.ServerError](err)
 	switch {
 	case err == nil:
 		return nil
@@ -184,11 +133,11 @@ func clientFailure(err error) error {
 		return exit.With(exit.Unavailable, err)
 	case client.Uncertain(err):
 		return exit.With(exit.Uncertain, err)
-	case errors.As(err, &server) && slices.Contains([]string{"NOAUTH", "WRONGPASS", "NOPERM"}, server.Prefix()):
+	case remote.HasPrefix(err, "NOAUTH", "WRONGPASS", "NOPERM"):
 		return exit.With(exit.NoPermission, err)
-	case errors.As(err, &server) && server.Prefix() == "MOVED":
+	case remote.HasPrefix(err, "MOVED"):
 		return exit.With(exit.Refused, fmt.Errorf("this is the cluster port; set --addr to the server's listen address (%w)", err))
-	case errors.As(err, &server):
+	case replied:
 		return exit.With(exit.Refused, err)
 	}
 	return err

@@ -15,6 +15,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/text"
@@ -108,7 +109,7 @@ func fetchStatus(ctx context.Context, o client.Options, timeout time.Duration) (
 		if replied && !client.Unchanged(err) && !client.Uncertain(err) {
 			return answer{addr: addr, rejected: fmt.Errorf("CLUSTER STATUS at %s failed: %w", addr, err)}
 		}
-		return answer{addr: addr, report: report, failure: hintCertificate(hintTLS(&one, err))}
+		return answer{addr: addr, report: report, failure: hintCertificate(remote.Server{Options: one}.HintTLS(err))}
 	}))
 }
 

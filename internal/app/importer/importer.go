@@ -28,8 +28,6 @@ const (
 	// passesMax is how often an import starts, and passPause is the time between two starts.
 	passesMax = 5
 	passPause = time.Second
-	// unreachableTimeout is how long the first request waits for a server that refuses connections.
-	unreachableTimeout = 3 * time.Second
 )
 
 // Options configures an import.
@@ -122,14 +120,14 @@ func (p *pass) checkServers(ctx context.Context, seed *source) error {
 		return err
 	}
 	target := newTarget(p.o.Target, p.o.Target.DB, p.o.Timeout)
-	defer target.client.Close()
+	defer target.Close()
 	replies, err := target.send(ctx, []string{"INFO"})
 	if err != nil {
 		return err
 	}
 	to := parseInfo(replies...) // It is empty if the user may not run INFO.
 	same := func(field string) bool { return to[field] != "" && to[field] == seed.info[field] }
-	if (same("run_id") || same("cluster_id") || seed.client.Addr() == target.client.Addr()) && p.o.Source.DB == p.o.Target.DB {
+	if (same("run_id") || same("cluster_id") || seed.client.Addr() == target.Client.Addr()) && p.o.Source.DB == p.o.Target.DB {
 		return ErrSameServer
 	}
 	if seed.info.denied() && !p.o.OneDatabase {
@@ -207,7 +205,7 @@ func (p *pass) copyDatabase(ctx context.Context, s *source, db int, keys int64) 
 	s.use(db)
 	c := &copier{source: s, target: newTarget(p.o.Target, into, p.o.Timeout), report: p.report}
 	c.progress = func() { p.o.Progress(p.report) }
-	defer c.target.client.Close()
+	defer c.target.Close()
 	if s.info.countsEvictions() {
 		return c.run(ctx)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 )
 
 const (
@@ -105,7 +106,7 @@ func (p *pager) copy(ctx context.Context) error {
 		return err
 	}
 	// A busy server aborts the transaction without looking at the watched key.
-	aborted := hasPrefix(replies[1].Err(), "EXECABORT") && replies[0].Err() == nil && !strings.Contains(replies[1].Text, "NOPERM")
+	aborted := remote.HasPrefix(replies[1].Err(), "EXECABORT") && replies[0].Err() == nil && !strings.Contains(replies[1].Text, "NOPERM")
 	if replies[1].Nil() || aborted || source.connections != watching {
 		return errChanged
 	}

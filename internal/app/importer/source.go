@@ -8,13 +8,8 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/clock"
-)
-
-// Bounds of the pause before a request to the source is repeated. It doubles each time.
-const (
-	retryPauseMin = 20 * time.Millisecond
-	retryPauseMax = time.Second
 )
 
 // source is a connection to one process of the source. If it finds another process at the address,
@@ -61,15 +56,17 @@ func (s *source) failed(err error) error {
 
 // send runs read-only commands until none fails for a temporary reason. Other error replies are
 // returned among the replies. Without commands, it only connects.
+//
+// Unlike remote.Conn, it keeps its connection after an error reply, because identify may be unable to accept another.
 func (s *source) send(ctx context.Context, commands ...[]string) ([]client.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	began := time.Now()
-	for pause := retryPauseMin; ; pause = min(2*pause, retryPauseMax) {
+	for backoff := clock.NewBackoff(20*time.Millisecond, time.Second); ; {
 		replies, err := s.attempt(ctx, commands)
 		_, replied := errors.AsType[*client.ServerError](err)
-		wrongAddress := s.info == nil && !replied && time.Since(began) >= unreachableTimeout
-		if !temporary(err) || wrongAddress || !clock.Pause(ctx, pause) {
+		wrongAddress := s.info == nil && !replied && time.Since(began) >= remote.UnreachableTimeout
+		if !temporary(err) || wrongAddress || !backoff.Pause(ctx) {
 			return replies, s.failed(err)
 		}
 	}
@@ -98,7 +95,7 @@ func (s *source) ask(ctx context.Context, args ...string) (client.Reply, error) 
 
 // temporary reports whether a request that has failed with err may succeed later.
 func temporary(err error) bool {
-	return hasPrefix(err, "BUSY") || client.Unchanged(err) || client.Uncertain(err)
+	return remote.HasPrefix(err, "BUSY") || client.Unchanged(err) || client.Uncertain(err)
 }
 
 func (s *source) attempt(ctx context.Context, commands [][]string) ([]client.Reply, error) {
@@ -125,9 +122,9 @@ func (s *source) pipeline(ctx context.Context, commands ...[]string) ([]client.R
 	}
 	for i := range replies {
 		switch refused := replies[i].Err(); {
-		case hasPrefix(refused, "MOVED", "ASK"):
+		case remote.HasPrefix(refused, "MOVED", "ASK"):
 			return nil, fmt.Errorf("%w: a key is on another node of the cluster (%.100s)", errSourceChanged, replies[i].Text)
-		case hasPrefix(refused, "NOAUTH") || temporary(refused):
+		case remote.HasPrefix(refused, "NOAUTH") || temporary(refused):
 			return nil, refused
 		}
 	}

@@ -9,57 +9,33 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 )
 
 // target is a connection to one database of Kahuna.
-type target struct {
-	client  *client.Client
-	timeout time.Duration
-	// greeted is set once the connection has sent HELLO. Its writes then get no writers' grace, which can exceed timeout.
-	greeted bool
-}
+type target struct{ *remote.Conn }
 
 func newTarget(o client.Options, db int, timeout time.Duration) *target {
 	o.DB = db
-	return &target{client: client.New(o), timeout: timeout}
+	return &target{remote.New(remote.Server{Options: o, Timeout: timeout})}
 }
 
 // send runs commands that may be repeated, until none fails for a temporary reason. Other error
 // replies, except NOAUTH, are returned among the replies.
 func (t *target) send(ctx context.Context, commands ...[]string) (replies []client.Reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	err = t.client.Try(ctx, client.Policy{Repeatable: true, Unreachable: unreachableTimeout}, func(ctx context.Context) (err error) {
-		replies, err = t.attempt(ctx, commands)
-		t.greeted = err == nil // Try reconnects after an error.
+	err = t.Try(ctx, t.Timeout, client.Policy{Repeatable: true}, func(ctx context.Context) (err error) {
+		replies, err = t.Client.Pipeline(ctx, commands...)
+		for _, r := range replies {
+			if err := r.Err(); client.Unchanged(err) || client.Uncertain(err) || remote.HasPrefix(err, "NOAUTH") {
+				return err
+			}
+		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("target: %w", err)
 	}
 	return replies, nil
-}
-
-// attempt is send without retries.
-func (t *target) attempt(ctx context.Context, commands [][]string) ([]client.Reply, error) {
-	if !t.greeted {
-		if _, err := t.client.Do(ctx, "HELLO"); err != nil {
-			return nil, err
-		}
-	}
-	replies, err := t.client.Pipeline(ctx, commands...)
-	for _, r := range replies {
-		if err := r.Err(); client.Unchanged(err) || client.Uncertain(err) || hasPrefix(err, "NOAUTH") {
-			return nil, err
-		}
-	}
-	return replies, err
-}
-
-// hasPrefix reports whether err is an error reply with one of the prefixes.
-func hasPrefix(err error, prefixes ...string) bool {
-	refused, replied := errors.AsType[*client.ServerError](err)
-	return replied && slices.Contains(prefixes, refused.Prefix())
 }
 
 // transact runs commands in a MULTI and returns their replies. The first error reply becomes a
@@ -75,7 +51,7 @@ func (t *target) transact(ctx context.Context, commands ...[]string) ([]client.R
 	}
 	for _, r := range slices.Concat(replies, results) {
 		switch err := r.Err(); {
-		case hasPrefix(err, "NOPERM", "MOVED"):
+		case remote.HasPrefix(err, "NOPERM", "MOVED"):
 			return nil, fmt.Errorf("target: %w", err)
 		case err != nil:
 			return nil, &refusedError{"target", r.Text}

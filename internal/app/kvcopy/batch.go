@@ -1,6 +1,7 @@
 package kvcopy
 
 import (
+	"cmp"
 	"context"
 
 	"kahuna/internal/app/kvfile"
@@ -62,7 +63,7 @@ func (im *importer) findExisting(ctx context.Context, at op.Timestamp, batch []*
 	for _, e := range batch {
 		commands = append(commands, []string{"MEMORY", "USAGE", e.Key})
 	}
-	replies, err := im.conn.send(ctx, commands...)
+	replies, err := im.conn.Send(ctx, commands...)
 	if err != nil {
 		return nil, err
 	}
@@ -80,20 +81,21 @@ func (im *importer) findExisting(ctx context.Context, at op.Timestamp, batch []*
 func (im *importer) compare(ctx context.Context, at op.Timestamp, entries []sized) error {
 	var commands [][]string
 	for _, e := range entries {
-		commands = append(commands, []string{"KGET", e.Key, "META"}, []string{"PEXPIRETIME", e.Key})
+		commands = append(commands, []string{"KGET", e.Key, "META"}, []string{"PEXPIRETIME", e.Key}, []string{"TYPE", e.Key})
 	}
-	replies, err := im.conn.send(ctx, commands...)
+	replies, err := im.conn.Send(ctx, commands...)
 	if err != nil {
 		return err
 	}
 	for i, e := range entries {
-		s, err := parseStored(e.Key, at, &replies[2*i])
+		s, err := parseStored(e.Key, at, &replies[3*i])
 		if err != nil {
 			return err
 		}
 		equal := false
 		if s != nil && s.value != nil {
-			s.expireAt = max(replies[2*i+1].Int, 0)
+			s.expireAt = max(replies[3*i+1].Int, 0)
+			s.kind = cmp.Or(s.kind, kvfile.Type(replies[3*i+2].Text)) // loadType cannot run inside a transaction.
 			if equal, err = im.equal(ctx, e.entry, s); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package kvcopy
 import (
 	"context"
 
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -17,14 +18,14 @@ type keyChanges struct {
 func (x *exporter) loadChanges(ctx context.Context) error {
 	x.changes = map[string]keyChanges{}
 	for position := x.At; position < x.DeletedBy; {
-		next, page, err := x.conns[0].page(ctx, "KCHANGES", x.Prefix, "SINCE", decimal(position), "KEYSONLY", "META")
+		next, page, err := x.conns[0].Page(ctx, "KCHANGES", x.Prefix, "SINCE", decimal(position), "KEYSONLY", "META")
 		if err != nil {
 			return err
 		}
 		for i := range page {
 			key, timestamp, event := page[i].Field("key"), page[i].Field("timestamp"), page[i].Field("event")
 			if key == nil || timestamp == nil || event == nil {
-				return malformed("KCHANGES")
+				return remote.Malformed("KCHANGES")
 			}
 			if at := op.Timestamp(timestamp.Int); at <= x.DeletedBy {
 				x.changes[key.Text] = x.changes[key.Text].after(event.Text, at)

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // ExportOptions select the keys of an export.
 type ExportOptions struct {
-	Server
+	remote.Server
 	Prefix string
 	At     op.Timestamp
 	// DeletedBy, unless it is 0, selects only the keys that were deleted after At and up to this time. Each is
@@ -48,7 +49,7 @@ type ExportReport struct {
 // exporter is one run of Export.
 type exporter struct {
 	ExportOptions
-	conns  []*conn
+	conns  []*remote.Conn
 	out    *kvfile.Writer
 	report ExportReport
 	// changes has the keys that have changed between At and DeletedBy.
@@ -72,8 +73,8 @@ func Export(ctx context.Context, o ExportOptions, w io.Writer) (ExportReport, er
 
 	x := &exporter{ExportOptions: o, out: kvfile.NewWriter(w)}
 	for range exportConns {
-		c := newConn(o.Server)
-		defer c.close()
+		c := remote.New(o.Server)
+		defer c.Close()
 		x.conns = append(x.conns, c)
 	}
 	err := x.run(ctx)
@@ -114,9 +115,9 @@ func (x *exporter) run(ctx context.Context) error {
 // listing still asks for the values, because the server then ends the page before they get too large for the memory.
 func (x *exporter) list(ctx context.Context, after []string) (page []version, next client.Reply, err error) {
 	call := slices.Concat([]string{"KPREFIX", x.Prefix, "ASOF", decimal(x.At)}, after)
-	next, entries, err := x.conns[0].page(ctx, append(call, "LIMIT", fmt.Sprint(pageKeys))...)
-	if hasPrefix(err, "ERR") { // One lost value fails the whole page.
-		next, entries, err = x.conns[0].page(ctx, append(call, "LIMIT", fmt.Sprint(blindPageKeys), "KEYSONLY")...)
+	next, entries, err := x.conns[0].Page(ctx, append(call, "LIMIT", fmt.Sprint(pageKeys))...)
+	if errors.Is(err, client.ErrCollected) || tooLarge(err) { // One lost value fails the whole page.
+		next, entries, err = x.conns[0].Page(ctx, append(call, "LIMIT", fmt.Sprint(blindPageKeys), "KEYSONLY")...)
 	}
 	for _, entry := range entries {
 		if len(entry.Parts) > 0 {
@@ -142,13 +143,13 @@ func (x *exporter) read(ctx context.Context, page []version, command versionComm
 }
 
 // readVersions leaves the error for a collected version in its reply.
-func readVersions(ctx context.Context, c *conn, versions []version, command versionCommand) error {
+func readVersions(ctx context.Context, c *remote.Conn, versions []version, command versionCommand) error {
 	commands := make([][]string, len(versions))
 	for i, v := range versions {
 		commands[i] = command(v.key, v.at)
 	}
-	return c.try(ctx, func(ctx context.Context) error {
-		replies, err := c.client.Pipeline(ctx, commands...)
+	return c.Repeat(ctx, func(ctx context.Context) error {
+		replies, err := c.Client.Pipeline(ctx, commands...)
 		for i, reply := range replies {
 			if err := reply.Err(); err != nil && !errors.Is(err, client.ErrCollected) {
 				return err
@@ -161,7 +162,7 @@ func readVersions(ctx context.Context, c *conn, versions []version, command vers
 
 // checkReadable fails if the safe point has passed a collected version. Otherwise the version was written with NOREV.
 func (x *exporter) checkReadable(ctx context.Context, v *version) error {
-	_, _, err := x.conns[0].page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
+	_, _, err := x.conns[0].Page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/base/clock"
 )
 
 func TestExportReadsOneTimestamp(t *testing.T) {
@@ -76,7 +77,7 @@ func (w writerFunc) Write(b []byte) (int, error) { return w(b) }
 func TestExportToABlockedOutput(t *testing.T) {
 	f := start(t)
 	holds := func() int {
-		r, err := f.other.do(t.Context(), "SNAPSHOT", "LIST")
+		r, err := f.other.Do(t.Context(), "SNAPSHOT", "LIST")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +86,7 @@ func TestExportToABlockedOutput(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), f.server.Timeout)
 	defer cancel()
 	out := writerFunc(func([]byte) (int, error) {
-		for holds() == 0 && sleep(ctx, holdDelay/20) {
+		for holds() == 0 && clock.Pause(ctx, holdDelay/20) {
 		}
 		return 0, syscall.ENOSPC
 	})
@@ -119,4 +120,20 @@ func TestScanThatStartsAgain(t *testing.T) {
 			t.Errorf("length %d: got %v, %v", length, got, err)
 		}
 	}
+}
+
+func TestTypesOfCollections(t *testing.T) {
+	f := start(t)
+	content := file(`{"key":"h","type":"hash","field":"a","value":"1"}`, `{"key":"l","type":"list","value":"a"}`,
+		`{"key":"s","type":"set","member":"a"}`, `{"key":"z","type":"zset","member":"a","score":"1"}`)
+	f.imports(ImportOptions{}, content, counts{Created: 4})
+	f.do("XADD x * f v")
+	f.do("ACL SETUSER reader on >pw ~* +@read")
+	f.server.Options.User, f.server.Options.Password = "reader", "pw"
+	f.has("", content)
+
+	f.server.Options.User, f.server.Options.Password = "", ""
+	f.untyped = true
+	f.has("", content)
+	f.imports(ImportOptions{}, content, counts{Unchanged: 4})
 }

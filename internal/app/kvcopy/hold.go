@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/app/remote"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/op"
 )
 
@@ -19,18 +21,18 @@ const (
 
 // holdHistory keeps the history from a timestamp on until ctx ends. It ignores errors, such as a missing
 // permission, because a read of collected history fails by itself.
-func holdHistory(ctx context.Context, s Server, at op.Timestamp) {
-	c := newConn(s)
-	defer c.close()
+func holdHistory(ctx context.Context, s remote.Server, at op.Timestamp) {
+	c := remote.New(s)
+	defer c.Close()
 	id, ttl := "", fmt.Sprint(holdTTL.Milliseconds())
-	for pause := holdDelay; sleep(ctx, pause); pause = holdTTL / 4 {
+	for pause := holdDelay; clock.Pause(ctx, pause); pause = holdTTL / 4 {
 		if id != "" {
-			if renewed, err := c.do(ctx, "SNAPSHOT", "RENEW", id, ttl); err != nil || renewed.Int == 1 {
+			if renewed, err := c.Do(ctx, "SNAPSHOT", "RENEW", id, ttl); err != nil || renewed.Int == 1 {
 				continue
 			}
 		}
-		hold, err := c.do(ctx, "SNAPSHOT", "HOLD", "ASOF", decimal(at), ttl)
-		if hasPrefix(err, "NOPERM") {
+		hold, err := c.Do(ctx, "SNAPSHOT", "HOLD", "ASOF", decimal(at), ttl)
+		if remote.HasPrefix(err, "NOPERM") {
 			return
 		}
 		if len(hold.Parts) > 0 {
@@ -38,23 +40,13 @@ func holdHistory(ctx context.Context, s Server, at op.Timestamp) {
 		}
 	}
 	if id != "" {
-		c.cleanUp(ctx, "SNAPSHOT", "RELEASE", id)
+		cleanUp(ctx, c, "SNAPSHOT", "RELEASE", id)
 	}
 }
 
 // cleanUp sends a command even if ctx has ended, and ignores its result.
-func (c *conn) cleanUp(ctx context.Context, command ...string) {
+func cleanUp(ctx context.Context, c *remote.Conn, command ...string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	c.do(ctx, command...)
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
+	c.Do(ctx, command...)
 }

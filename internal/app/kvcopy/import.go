@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 )
 
 // A batch is one transaction, for which the other writes of its keys wait.
@@ -47,7 +48,7 @@ type Fence struct {
 
 // ImportOptions configure an import.
 type ImportOptions struct {
-	Server
+	remote.Server
 	DryRun bool
 	// IfMissing leaves every existing key alone.
 	IfMissing bool
@@ -71,7 +72,7 @@ type SizeError struct{ error }
 // importer is one run of Import.
 type importer struct {
 	ImportOptions
-	conn   *conn
+	conn   *remote.Conn
 	file   *kvfile.File
 	report ImportReport
 	// budget is the cost of a batch. It adapts to the server's limits, which not every user may read.
@@ -82,8 +83,8 @@ type importer struct {
 
 // Import writes the keys of a file that differ from those in the server. Each key changes atomically.
 func Import(ctx context.Context, o ImportOptions, file *kvfile.File) (ImportReport, error) {
-	im := &importer{ImportOptions: o, conn: newConn(o.Server), file: file, budget: batchCostMax}
-	defer im.conn.close()
+	im := &importer{ImportOptions: o, conn: remote.New(o.Server), file: file, budget: batchCostMax}
+	defer im.conn.Close()
 	err := im.checkSizes(ctx)
 	if err == nil {
 		err = im.run(ctx)
@@ -93,8 +94,8 @@ func Import(ctx context.Context, o ImportOptions, file *kvfile.File) (ImportRepo
 
 // checkSizes compares the file with the server's limits, or with their highest values if the user may not read them.
 func (im *importer) checkSizes(ctx context.Context) error {
-	settings, err := im.conn.do(ctx, "CONFIG", "GET", "name-bytes-max", "value-bytes-max")
-	if err != nil && !hasPrefix(err, "NOPERM") {
+	settings, err := im.conn.Do(ctx, "CONFIG", "GET", "name-bytes-max", "value-bytes-max")
+	if err != nil && !remote.HasPrefix(err, "NOPERM") {
 		return err
 	}
 	limit := func(name string, highest int) int {
@@ -167,7 +168,7 @@ func (im *importer) importFirst(ctx context.Context, pending []*entry) (int, err
 	case err == nil:
 		im.grow()
 		return len(batch), nil
-	case mayBeTooLarge(err) && divisible: // If one key is the cause, the division ends at that key.
+	case tooLarge(err) && divisible: // If one key is the cause, the division ends at that key.
 		im.shrink(totalCost(batch))
 		return 0, nil
 	case len(batch) == 1:

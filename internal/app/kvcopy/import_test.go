@@ -9,7 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/client"
+	"kahuna/commands/command"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
+	"kahuna/internal/base/memory"
+	"kahuna/internal/op"
 )
 
 func TestImportWritesWhatDiffers(t *testing.T) {
@@ -51,7 +56,7 @@ func TestImportBesideAnotherWriter(t *testing.T) {
 	token, _ := strconv.ParseInt(f.do("LOCK l me 600000"), 10, 64)
 	f.once("COMMIT", func() { f.do("LOCKBREAK l") })
 	report, err := f.tryImport(ImportOptions{Fences: []Fence{{"l", token}}}, file(str("c", "1")))
-	if !hasPrefix(err, "NOTHELD") || report.MayHaveWritten {
+	if !remote.HasPrefix(err, "NOTHELD") || report.MayHaveWritten {
 		t.Errorf("after the end of the hold, got %+v, %v", report, err)
 	}
 	f.has("c", file())
@@ -114,5 +119,21 @@ func TestImportAtTheLowestLimits(t *testing.T) {
 	report, err := f.tryImport(ImportOptions{}, tooLarge)
 	if !strings.HasPrefix(fmt.Sprint(err), `line 3: key "c": ERR`) || !report.MayHaveWritten {
 		t.Errorf("got %+v, %v", report, err)
+	}
+}
+
+func TestOnlyASizeDividesABatch(t *testing.T) {
+	for text, want := range map[string]bool{
+		"ERR request is too large (limit 65536 bytes)": true,
+		"ERR " + memory.ErrTooLarge.Error():            true,
+		command.StatusText[op.ReadLimit]:               true,
+		string(command.ReplyTooLarge(1)):               true,
+		"ERR cluster time is ahead of the wall clocks": false,
+		command.StatusText[op.Collected]:               false,
+		"NOPERM no access to the key 'too large'":      false,
+	} {
+		if got := tooLarge(&client.ServerError{Text: text}); got != want {
+			t.Errorf("%s: got %v", text, got)
+		}
 	}
 }

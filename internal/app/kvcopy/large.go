@@ -41,7 +41,7 @@ func (im *importer) importLarge(ctx context.Context, e *entry) error {
 		err = s.rename(ctx)
 	}
 	if err != nil || !e.outcome.writes() {
-		im.conn.cleanUp(ctx, "DEL", s.key)
+		cleanUp(ctx, im.conn, "DEL", s.key)
 	}
 	return err
 }
@@ -50,7 +50,7 @@ func (im *importer) compareLarge(ctx context.Context, e *entry) error {
 	var existing *stored
 	var now op.Timestamp
 	err := im.transact(ctx, func(ctx context.Context, at op.Timestamp) ([][]string, error) {
-		replies, err := im.conn.send(ctx, readAt(e.Key, at))
+		replies, err := im.conn.Send(ctx, readAt(e.Key, at))
 		if err == nil {
 			now = at
 			existing, err = parseStored(e.Key, at, &replies[0])
@@ -85,7 +85,7 @@ func (s *staging) fill(ctx context.Context) error {
 			pageCost += costOf(e)
 		}
 		err := s.add(ctx, page)
-		if mayBeTooLarge(err) && len(page) > 1 {
+		if tooLarge(err) && len(page) > 1 {
 			s.shrink(pageCost)
 			continue
 		}
@@ -102,7 +102,7 @@ func (s *staging) fill(ctx context.Context) error {
 // add appends a page. The length of the key shows whether an earlier attempt has done that.
 func (s *staging) add(ctx context.Context, page []kvfile.Element) error {
 	return s.transact(ctx, func(ctx context.Context, _ op.Timestamp) ([][]string, error) {
-		length, err := s.conn.client.Do(ctx, collections[s.entry.Type].length, s.key)
+		length, err := s.conn.Client.Do(ctx, collections[s.entry.Type].length, s.key)
 		switch {
 		case err != nil:
 			return nil, err
@@ -119,7 +119,7 @@ func (s *staging) add(ctx context.Context, page []kvfile.Element) error {
 func (s *staging) rename(ctx context.Context) error {
 	e := s.entry
 	return s.transact(ctx, func(ctx context.Context, at op.Timestamp) ([][]string, error) {
-		replies, err := s.conn.send(ctx, []string{collections[e.Type].length, s.key}, []string{"KGET", e.Key, "META"})
+		replies, err := s.conn.Send(ctx, []string{collections[e.Type].length, s.key}, []string{"KGET", e.Key, "META"})
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package kvcopy
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 	"kahuna/tests/framework"
 )
@@ -28,12 +30,14 @@ func TestMain(m *testing.M) { os.Exit(framework.Main(m, root, &program)) }
 type fixture struct {
 	t *testing.T
 	// server has the disturbed connections, and other is another client.
-	server Server
-	other  *conn
+	server remote.Server
+	other  *remote.Conn
 
 	mu sync.Mutex
 	// before is called with each request of the code under test. If it returns true, the reply is lost.
 	before func(request string) (loseReply bool)
+	// untyped hides the type in the replies to KGET META, which a server of 1.9.0 lacks.
+	untyped bool
 }
 
 func start(t *testing.T, args ...string) *fixture {
@@ -46,9 +50,9 @@ func start(t *testing.T, args ...string) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Kill)
-	f := &fixture{t: t, server: Server{Options: client.Options{Addrs: []string{s.Listen}}, Timeout: 2 * time.Minute}}
-	f.other = newConn(f.server)
-	t.Cleanup(f.other.close)
+	f := &fixture{t: t, server: remote.Server{Options: client.Options{Addrs: []string{s.Listen}}, Timeout: 2 * time.Minute}}
+	f.other = remote.New(f.server)
+	t.Cleanup(f.other.Close)
 	f.server.Options.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return &disturbedConn{Conn: c, f: f}, err
@@ -75,6 +79,9 @@ func (c *disturbedConn) Read(b []byte) (int, error) {
 		c.Close()
 		return 0, io.ErrUnexpectedEOF
 	}
+	if c.f.untyped {
+		copy(b, bytes.ReplaceAll(b[:n], []byte("\ntype\r"), []byte("\nxxxx\r")))
+	}
 	return n, err
 }
 
@@ -98,7 +105,7 @@ func (f *fixture) once(word string, action func()) {
 // do sends a command of the other client, and returns the text or number of the reply.
 func (f *fixture) do(format string, args ...any) string {
 	f.t.Helper()
-	r, err := f.other.do(f.t.Context(), strings.Fields(fmt.Sprintf(format, args...))...)
+	r, err := f.other.Do(f.t.Context(), strings.Fields(fmt.Sprintf(format, args...))...)
 	if err != nil {
 		f.t.Errorf("%.100s: %v", format, err)
 	}
@@ -109,7 +116,7 @@ func (f *fixture) do(format string, args ...any) string {
 }
 
 func (f *fixture) now() op.Timestamp {
-	r, err := f.other.do(f.t.Context(), "TIMESTAMP")
+	r, err := f.other.Do(f.t.Context(), "TIMESTAMP")
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -173,7 +180,7 @@ func (f *fixture) staysUnchanged(action func()) {
 	since := f.now()
 	action()
 	for end := f.now(); since < end; {
-		next, changes, err := f.other.page(f.t.Context(), "KCHANGES", "", "SINCE", decimal(since), "KEYSONLY")
+		next, changes, err := f.other.Page(f.t.Context(), "KCHANGES", "", "SINCE", decimal(since), "KEYSONLY")
 		if err != nil || len(changes) > 0 {
 			f.t.Fatalf("got %d changes, and the error %v", len(changes), err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -37,9 +38,9 @@ const (
 // stored is a version of a key in the server.
 type stored struct {
 	key string
-	// kind is empty for a collection that is too large for one reply, until loadType has read it.
+	// kind is empty for a collection on a server of 1.9.0, until loadType has read it.
 	kind kvfile.Type
-	// value is nil for such a collection.
+	// value is nil for a collection that is too large for one reply.
 	value  *client.Reply
 	leased bool
 	// expireAt is in Unix milliseconds. 0 means never.
@@ -63,33 +64,21 @@ func parseStored(key string, at op.Timestamp, r *client.Reply) (*stored, error) 
 	}
 	value, ttl := r.Field("value"), r.Field("ttl-ms")
 	if value == nil || ttl == nil {
-		return nil, malformed("KGET")
+		return nil, remote.Malformed("KGET")
 	}
 	s := &stored{key: key, at: at, leased: r.Field("lease") != nil}
 	if !value.Nil() {
-		s.kind, s.value = typeOf(value), value
+		s.value = value
+	}
+	if kind := r.Field("type"); kind != nil {
+		s.kind = kvfile.Type(kind.Text)
+	} else if value.Kind == '$' {
+		s.kind = kvfile.String
 	}
 	if ttl.Int >= 0 {
 		s.expireAt = at.UnixMilli() + ttl.Int
 	}
 	return s, nil
-}
-
-// typeOf returns the type of a whole value. Only a stream can be empty.
-func typeOf(value *client.Reply) kvfile.Type {
-	switch {
-	case value.Kind == '$':
-		return kvfile.String
-	case len(value.Parts) == 0 || value.Parts[0].Kind != '$':
-		return typeStream
-	case value.Kind == '*':
-		return kvfile.List
-	case value.Kind == '~':
-		return kvfile.Set
-	case value.Parts[len(value.Parts)-1].Kind == ',':
-		return kvfile.SortedSet
-	}
-	return kvfile.Hash
 }
 
 // elementsOf converts the parts of a reply. It sorts hashes and sets by name.
@@ -123,9 +112,9 @@ func (s *stored) elements() []kvfile.Element {
 
 // readSnapshot runs a command in the snapshot of s. Each call has its own transaction, so that any node can
 // serve it, and no transaction has to last as long as the export.
-func (s *stored) readSnapshot(ctx context.Context, c *conn, command ...string) (reply client.Reply, err error) {
-	err = c.try(ctx, func(ctx context.Context) error {
-		replies, err := c.send(ctx, c.begin("READONLY", "ASOF", decimal(s.at)), command, []string{"ROLLBACK"})
+func (s *stored) readSnapshot(ctx context.Context, c *remote.Conn, command ...string) (reply client.Reply, err error) {
+	err = c.Repeat(ctx, func(ctx context.Context) error {
+		replies, err := c.Send(ctx, begin(c, "READONLY", "ASOF", decimal(s.at)), command, []string{"ROLLBACK"})
 		if err == nil {
 			reply = replies[1]
 		}
@@ -134,21 +123,23 @@ func (s *stored) readSnapshot(ctx context.Context, c *conn, command ...string) (
 	return reply, err
 }
 
-// loadType sets s.kind if it is unknown.
-func (s *stored) loadType(ctx context.Context, c *conn) error {
-	if s.kind != "" {
-		return nil
+// loadType sets s.kind if the server has not stated it, and checks that it is known.
+func (s *stored) loadType(ctx context.Context, c *remote.Conn) error {
+	if s.kind == "" {
+		reply, err := s.readSnapshot(ctx, c, "TYPE", s.key)
+		if err != nil {
+			return err
+		}
+		s.kind = kvfile.Type(reply.Text)
 	}
-	reply, err := s.readSnapshot(ctx, c, "TYPE", s.key)
-	s.kind = kvfile.Type(reply.Text)
-	if _, known := collections[s.kind]; err == nil && !known && s.kind != typeStream {
+	if _, known := collections[s.kind]; !known && s.kind != kvfile.String && s.kind != typeStream {
 		return fmt.Errorf("the type %q is unknown; use a newer kahuna", s.kind)
 	}
-	return err
+	return nil
 }
 
 // eachElement calls each for the elements in the order of an export. The type must be known, and not a stream.
-func (s *stored) eachElement(ctx context.Context, c *conn, each func(kvfile.Element) error) error {
+func (s *stored) eachElement(ctx context.Context, c *remote.Conn, each func(kvfile.Element) error) error {
 	p := pager{stored: s, cursor: "0", count: 1}
 	if s.value == nil {
 		length, err := s.readSnapshot(ctx, c, collections[s.kind].length, s.key)
@@ -184,13 +175,13 @@ type pager struct {
 }
 
 // next returns a page, which may be empty.
-func (p *pager) next(ctx context.Context, c *conn) ([]kvfile.Element, error) {
+func (p *pager) next(ctx context.Context, c *remote.Conn) ([]kvfile.Element, error) {
 	if p.value != nil {
 		p.done = true
 		return p.elements(), nil
 	}
 	reply, err := p.readSnapshot(ctx, c, p.command()...)
-	if mayBeTooLarge(err) && p.count > 1 {
+	if tooLarge(err) && p.count > 1 {
 		p.count /= 2
 		return nil, nil
 	}
@@ -216,7 +207,7 @@ func (p *pager) advance(reply *client.Reply) ([]kvfile.Element, error) {
 	scan := collections[p.kind].scan
 	if scan != "" {
 		if len(reply.Parts) != 2 {
-			return nil, malformed(scan)
+			return nil, remote.Malformed(scan)
 		}
 		p.cursor, reply = reply.Parts[0].Text, &reply.Parts[1]
 	}

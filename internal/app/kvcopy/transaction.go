@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kahuna/client"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -17,15 +18,15 @@ type plan func(ctx context.Context, at op.Timestamp) (writes [][]string, err err
 // inDoubt is called after such an attempt. If its commit is still on the way, at most one of the two succeeds.
 func (im *importer) transact(ctx context.Context, p plan, inDoubt func()) error {
 	mode := "OPTIMISTIC"
-	err := im.conn.try(ctx, func(ctx context.Context) error {
+	err := im.conn.Repeat(ctx, func(ctx context.Context) error {
 		for {
 			err := im.attempt(ctx, mode, p, inDoubt)
-			if !hasPrefix(err, "CONFLICT") || ctx.Err() != nil {
+			if !remote.HasPrefix(err, "CONFLICT") || ctx.Err() != nil {
 				return err
 			}
 			mode = "PESSIMISTIC" // An optimistic transaction would keep conflicting with a busy writer.
 			// A failed COMMIT has ended the transaction, so the reply may be an error.
-			if _, err := im.conn.client.Pipeline(ctx, []string{"ROLLBACK"}); err != nil {
+			if _, err := im.conn.Client.Pipeline(ctx, []string{"ROLLBACK"}); err != nil {
 				return err
 			}
 		}
@@ -39,11 +40,11 @@ func (im *importer) transact(ctx context.Context, p plan, inDoubt func()) error 
 // attempt is transact without retries. It checks the reply to every write before it commits, which MULTI would not allow.
 // A dry run needs no transaction, so it works for a user who may only read.
 func (im *importer) attempt(ctx context.Context, mode string, p plan, inDoubt func()) error {
-	start := im.conn.begin(mode)
+	start := begin(im.conn, mode)
 	if im.DryRun {
 		start = []string{"TIMESTAMP"}
 	}
-	replies, err := im.conn.send(ctx, slices.Concat([][]string{start}, im.assertions())...)
+	replies, err := im.conn.Send(ctx, slices.Concat([][]string{start}, im.assertions())...)
 	if err != nil {
 		return err
 	}
@@ -52,13 +53,13 @@ func (im *importer) attempt(ctx context.Context, mode string, p plan, inDoubt fu
 		return err
 	}
 	if len(writes) == 0 {
-		_, err := im.conn.client.Do(ctx, "ROLLBACK")
+		_, err := im.conn.Client.Do(ctx, "ROLLBACK")
 		return err
 	}
-	if _, err := im.conn.send(ctx, writes...); err != nil {
+	if _, err := im.conn.Send(ctx, writes...); err != nil {
 		return err
 	}
-	_, err = im.conn.client.Do(ctx, "COMMIT")
+	_, err = im.conn.Client.Do(ctx, "COMMIT")
 	switch {
 	case err == nil:
 		im.report.MayHaveWritten = true

@@ -17,7 +17,7 @@ var (
 	// ErrExhausted reports that no memory became free in time.
 	ErrExhausted = errors.New("the node has no free memory for this command (see memory-bytes-max); nothing was changed")
 	// ErrTooLarge reports that a connection needs more than PoolConfig.AccountBytes.
-	ErrTooLarge = errors.New("the command needs more memory than one connection may use; send less at once or raise memory-bytes-max")
+	ErrTooLarge = errors.New("the command is too large: it needs more memory than one connection may use; send less at once or raise memory-bytes-max")
 )
 
 // PoolConfig holds the limits of a Pool.

@@ -172,7 +172,7 @@ func (r *Router) OnOversized(f OversizedFunc) { r.oversized.Store(&f) }
 func (r *Router) runOversized(ctx context.Context, at op.Timestamp, o op.Op) op.Outcome {
 	f := r.oversized.Load()
 	if f == nil {
-		return op.Outcome{Err: fmt.Errorf("%w: the operation on key %q does not fit into a log entry", ErrTooLarge, o.Target().Key)}
+		return op.Outcome{Err: fmt.Errorf("%w: the operation on key %q is too large for a log entry", ErrTooLarge, o.Target().Key)}
 	}
 	if m := meterOf(ctx); m != nil {
 		defer m.Account.Set(memory.Reply, m.Account.Held(memory.Reply))

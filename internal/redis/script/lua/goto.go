@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Labels and goto are those of Lua 5.2. Redis rejects them, but releases 1.0.0 and 1.1.0 accept them.
+// Labels and goto are those of Lua 5.2. Redis rejects them.
 // goto is not reserved, so every script that Redis accepts keeps its meaning.
 
 var labelPattern = regexp.MustCompile(`^::\s*([A-Za-z_]\w*)\s*::`)
