@@ -47,16 +47,6 @@ func replyTo(prefix, reply string) func(string) string {
 	}
 }
 
-// likeVersion5 returns an override that first refuses the options of cluster version 6.
-func likeVersion5(override func(string) string) func(string) string {
-	return func(call string) string {
-		if !strings.HasPrefix(call, "LEASE") && (strings.Contains(call, " HOLDER ") || strings.Contains(call, " OWNER ")) {
-			return "-ERR syntax error\r\n"
-		}
-		return override(call)
-	}
-}
-
 func noOverride(string) string { return "" }
 
 func mustAttach(t *testing.T, p *Pool, r LockRequest) *Hold {
@@ -98,24 +88,42 @@ func TestAbandonedAcquisitionReleasesAsHolder(t *testing.T) {
 	})
 }
 
-func TestOlderServerConfirmsTheHolderFirst(t *testing.T) {
-	for renewed, releases := range map[string]bool{":1\r\n": true, ":0\r\n": false, adoptedReply: false} {
-		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			f.serveLeases(likeVersion5(noOverride))
-			hold := mustAttach(t, p, LockRequest{Names: []string{"x"}, Owner: "me", Wait: Forever})
-			time.Sleep(6 * time.Second)
-			if got := f.called("LOCK"); hold.Context().Err() != nil || !strings.Contains(got[1], " KEEP") || got[len(got)-1] != "LOCKINFO x" {
-				t.Errorf("%v after %q", hold.Context().Err(), got)
-			}
-			f.serveLeases(likeVersion5(replyTo("LEASE RENEW 7 HOLDER 0", renewed)))
-			if _, err := p.Acquire(t.Context(), hold.h.lock); errors.Is(err, ErrLost) == releases {
-				t.Errorf("after the renewal %q, the takeover ended with %v", renewed, err)
-			}
-			err := hold.Unlock(t.Context())
-			if got := f.called("UNLOCK"); err != nil || slices.Contains(got, "UNLOCK x me TOKEN 1") != releases {
-				t.Errorf("after the renewal %q: %v after %q", renewed, err, got)
-			}
-		})
+// A reply about a bad argument must not make the client omit the holder, because the previous holder of an adopted lease
+// could then use it.
+func TestBadArgumentKeepsTheHolderCheck(t *testing.T) {
+	for _, command := range []string{"LOCK ", "UNLOCK", "LEASE RENEW", "LEASE REVOKE"} {
+		for _, refusal := range []string{"ERR value is not an integer or out of range", "ERR syntax error"} {
+			pooled(t, func(t *testing.T, f *fake, p *Pool) {
+				refusals := []string{"-" + refusal + "\r\n"}
+				f.serveLeases(func(call string) (reply string) {
+					if strings.HasPrefix(call, command) && len(refusals) > 0 {
+						reply, refusals = refusals[0], nil
+					}
+					return reply
+				})
+				lease, err := p.Grant(t.Context(), 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				var errs []error
+				for range 2 {
+					hold, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Lease: lease})
+					if err == nil {
+						time.Sleep(TTLDefault / 2)
+						err = hold.Unlock(t.Context())
+					}
+					errs = append(errs, err)
+				}
+				err = errors.Join(append(errs, lease.Revoke(t.Context()))...)
+				if hasCaller := command != "LEASE RENEW"; hasCaller && fmt.Sprint(err) != refusal {
+					t.Errorf("%s: got the error %v, want %s", command, err, refusal)
+				}
+				sent := f.called(command)
+				if len(sent) == 0 || slices.ContainsFunc(sent, func(call string) bool { return !strings.Contains(call, " HOLDER 0") }) {
+					t.Errorf("after %q, the requests are %q", refusal, sent)
+				}
+			})
+		}
 	}
 }
 

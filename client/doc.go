@@ -1,4 +1,5 @@
-// Package client is the Go client for Kahuna. It depends only on the standard library.
+// Package client is the Go client for Kahuna. It depends only on the standard library, and needs a server of
+// release 1.9.0 or later.
 //
 // Most programs use one [Pool]. It is safe for concurrent use and fails over between addresses.
 //

@@ -90,6 +90,12 @@ func (e *ServerError) Prefix() string {
 	return word
 }
 
+// serverErrorHas reports whether err is an ERR reply that contains a text.
+func serverErrorHas(err error, text string) bool {
+	server, ok := errors.AsType[*ServerError](err)
+	return ok && server.Prefix() == "ERR" && strings.Contains(server.Text, text)
+}
+
 // UnreachableError reports that no address accepted a connection. Nothing was sent.
 type UnreachableError struct{ Err error }
 

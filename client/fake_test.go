@@ -25,8 +25,6 @@ type fake struct {
 	calls []string // the requests, with their time in seconds
 	// overrides a reply; "drop" closes the connection, after the request if "late"
 	before func(c string) string
-	// old makes the server refuse the options of cluster version 4.
-	old    bool
 	began  time.Time
 	joined sync.WaitGroup
 }
@@ -185,12 +183,6 @@ func (f *fake) do(args []string, gone <-chan struct{}) string {
 		return "+PONG\r\n"
 	case args[0] == "CLUSTER" || args[0] == "TIMESTAMP":
 		return "-NOPERM no\r\n"
-	case args[0] == "KWATCH":
-		return "-ERR unknown command 'KWATCH'\r\n"
-	case f.old && slices.Contains(args, "TOKEN"):
-		return "-ERR wrong number of arguments for 'unlock' command\r\n"
-	case f.old && slices.Contains(args, "REPLACE"):
-		return "-ERR LOCK with REPLACE requires cluster version 4\r\n"
 	case args[0] == "LOCK":
 		return f.lock(args, gone)
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -31,7 +32,7 @@ func TestAdopt(t *testing.T) {
 // The previous holder learns of the adoption at its next renewal, and releases nothing of its successor.
 func TestAdoptedLeaseIsLost(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE RENEW 7 HOLDER 0": {adoptedReply}, "LOCK ": {":1\r\n"}, "LOCKINFO": {":1\r\n"}})
+		f.serveLeases(replyTo("LEASE RE", adoptedReply))
 		lease, err := p.Grant(t.Context(), 0)
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +43,7 @@ func TestAdoptedLeaseIsLost(t *testing.T) {
 		}
 		wantEnd(t, f, hold.Context(), 5*time.Second, ErrLost)
 		err = errors.Join(hold.Unlock(t.Context()), lease.Revoke(t.Context()))
-		if err != nil || len(f.called("UNLOCK"))+len(f.called("LEASE REVOKE")) > 0 {
+		if err != nil || len(f.called("UNLOCK")) > 0 {
 			t.Errorf("%v after %q", err, f.called(""))
 		}
 	})
@@ -61,35 +62,21 @@ func TestRevokeBeforeTheAdoptionIsKnown(t *testing.T) {
 	})
 }
 
-func TestOldServerGetsNoHolder(t *testing.T) {
+func TestAdoptRefusesAShortLease(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.intercept(func(call string) string {
-			return map[string]string{
-				"LEASE GRANT 15000": ":7\r\n", "LEASE RENEW 7": ":1\r\n", "LEASE REVOKE 7": ":0\r\n",
-				"LEASE RENEW 7 HOLDER 0":  "-ERR value is not an integer or out of range\r\n",
-				"LEASE REVOKE 7 HOLDER 0": "-ERR wrong number of arguments for 'lease|revoke' command\r\n",
-			}[call]
-		})
-		lease, err := p.Grant(t.Context(), 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		if err := errors.Join(lease.Context().Err(), lease.Revoke(t.Context())); err != nil || len(f.called("LEASE REVOKE")) != 2 {
-			t.Errorf("%v after %q", err, f.called(""))
+		f.script(map[string][]string{"LEASE ADOPT 7": {"*4\r\n+holder\r\n:55\r\n+ttl-ms\r\n:100\r\n"}})
+		if _, err := p.Adopt(t.Context(), 7); err == nil || !strings.Contains(err.Error(), "lasts 100ms, which is too short") {
+			t.Error(err)
 		}
 	})
 }
 
 func TestElectionGrantsItsLeaseNearItsLock(t *testing.T) {
-	const near = "LEASE GRANT 15000 NEAR e"
-	for reply, want := range map[string][]string{"": {near}, "-ERR syntax error\r\n": {near, "LEASE GRANT 15000"}} {
-		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			f.serveLeases(replyTo(near, reply))
-			_, err := p.Election("e", 0).Campaign(t.Context(), "me")
-			if got := f.called("LEASE GRANT"); err != nil || !slices.Equal(got, want) {
-				t.Errorf("%v after %q, want %q", err, got, want)
-			}
-		})
-	}
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.serveLeases(noOverride)
+		_, err := p.Election("e", 0).Campaign(t.Context(), "me")
+		if got := f.called("LEASE GRANT"); err != nil || !slices.Equal(got, []string{"LEASE GRANT 15000 NEAR e"}) {
+			t.Errorf("%v after %q", err, got)
+		}
+	})
 }

@@ -18,7 +18,7 @@ var (
 	fastHello    = helloReply(40, 6000)
 	slowHello    = helloReply(36_000, 77_000)
 	patientHello = helloReply(40, 26_000) // The timeouts of this server are long.
-	oldHello     = "-ERR Syntax error in HELLO option 'REPLYTIME'\r\n"
+	refusedHello = "-" + tooManyClients + "\r\n"
 )
 
 // serveEstimates is serveLeases with a reply to HELLO. It calls before for each call with a prefix.
@@ -98,7 +98,7 @@ func TestEstimatesKeepSlowRequestsAlive(t *testing.T) {
 		{"write", "KSET", false}, {"transaction", "COMMIT", false}, {"locks", "EXEC", false},
 		{"lease", "LOCK ", true}, {"lease", "UNLOCK", true}, {"election", "KSET", true},
 	} {
-		for _, hello := range []string{slowHello, patientHello, oldHello} {
+		for _, hello := range []string{slowHello, patientHello, refusedHello} {
 			pooled(t, func(t *testing.T, f *fake, p *Pool) {
 				f.serveEstimates(hello, test.command, func() { f.stall(slowestTransaction) })
 				want := 1
@@ -154,17 +154,15 @@ func TestTimelyRepliesNeedNoEstimate(t *testing.T) {
 }
 
 func TestAcquireReplacesASilentIdleConnection(t *testing.T) {
-	for _, hello := range []string{fastHello, oldHello} {
-		balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
-			f.serveEstimates(hello, "", func() {})
-			perform(t.Context(), p, "write", 0)
-			time.Sleep(time.Second)
-			n.forget()
-			if err := perform(t.Context(), p, "TTL", Forever); err != nil || time.Since(f.began) > 3*time.Second {
-				t.Errorf("%v after %v", err, time.Since(f.began))
-			}
-		})
-	}
+	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
+		f.serveEstimates(fastHello, "", func() {})
+		perform(t.Context(), p, "write", 0)
+		time.Sleep(time.Second)
+		n.forget()
+		if err := perform(t.Context(), p, "TTL", Forever); err != nil || time.Since(f.began) > 3*time.Second {
+			t.Errorf("%v after %v", err, time.Since(f.began))
+		}
+	})
 }
 
 func TestRequestsOutlastAStalledServer(t *testing.T) {

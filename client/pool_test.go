@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -253,27 +252,6 @@ func TestTxnRollsBack(t *testing.T) {
 	})
 }
 
-func TestWatchResumes(t *testing.T) {
-	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.script(map[string][]string{
-			"KCHANGES k SINCE 10": {"*2\r\n:20\r\n*2\r\n*4\r\n:11\r\n$2\r\nk1\r\n:1\r\n$1\r\nv\r\n*4\r\n:11\r\n$2\r\nk2\r\n:2\r\n$-1\r\n"},
-			"KCHANGES k SINCE 20": {"drop", "-CLUSTERDOWN\r\n", "*2\r\n:30\r\n*1\r\n*3\r\n:21\r\n$2\r\nk1\r\n:2\r\n"},
-			"KCHANGES k SINCE 30": {"-ERR the requested version was collected\r\n"},
-		})
-		var got []string
-		for commit, err := range p.Watch(t.Context(), "k", 10) {
-			line := fmt.Sprint(commit.Timestamp, errors.Is(err, ErrCollected))
-			for _, c := range commit.Changes {
-				line += fmt.Sprintf(" %s=%s/%v/%v", c.Key, c.Value, c.Deleted, c.Omitted)
-			}
-			got = append(got, line)
-		}
-		if want := []string{"11 false k1=v/false/false k2=/true/false", "21 false k1=/false/true", "0 true"}; !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
-}
-
 func TestBadRequestsAreNotSent(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
 		ctx := t.Context()
@@ -295,38 +273,6 @@ func TestBadRequestsAreNotSent(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestAdoptAtAnOldServer(t *testing.T) {
-	const ok, null = ":1\r\n", "$-1\r\n"
-	remaining := func(millis int) string { return fmt.Sprintf("*2\r\n+ttl-ms\r\n:%d\r\n", millis) }
-	for name, c := range map[string]struct {
-		bind, info, err string
-	}{
-		"live":        {ok, remaining(6000), ""},
-		"old cluster": {"-ERR value is not an integer or out of range\r\n", remaining(6000), ""},
-		"ended":       {":0\r\n", null, "has ended"},
-		"foreign":     {"-NOPERM no\r\n", null, "NOPERM"},
-		"too short":   {ok, remaining(100), "too short"},
-	} {
-		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			f.before = func(call string) string {
-				return map[string]string{"LEASE ADOPT 7": "-ERR unknown subcommand 'ADOPT'\r\n",
-					"LEASE RENEW 7 CONNECTION": c.bind, "LEASE RENEW 7": ok, "LEASE INFO 7": c.info}[call]
-			}
-			lease, err := p.Adopt(t.Context(), 7)
-			if (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) || errors.Is(err, ErrLost) != (name == "ended") {
-				t.Errorf("%s: %v", name, err)
-			}
-			if err != nil {
-				return
-			}
-			time.Sleep(7 * time.Second)
-			if sent := f.called("LEASE RENEW"); lease.TTL() != 6*time.Second || len(sent) != 5 || lease.Context().Err() != nil {
-				t.Errorf("%s: a lease of %v after %q", name, lease.TTL(), sent)
-			}
-		})
-	}
 }
 
 func TestEachConnectionGetsTheCurrentPassword(t *testing.T) {

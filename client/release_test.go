@@ -15,9 +15,9 @@ func TestUnansweredLockIsGivenUp(t *testing.T) {
 	const refusal = "-NOPERM no\r\n"
 	const barrier, lookUp, byToken, plain = "UNLOCK x me TOKEN 1", "LOCKINFO x OWNER me", "UNLOCK x me TOKEN 2", "UNLOCK x me"
 	for name, test := range map[string]struct {
-		fixed, old bool
-		lock       []string // the replies to LOCK
-		want       []string
+		fixed bool
+		lock  []string // the replies to LOCK
+		want  []string
 	}{
 		"unique, answered":    {lock: []string{""}, want: []string{byToken}},
 		"unique, not granted": {lock: []string{"drop", refusal}, want: []string{plain}},
@@ -27,10 +27,8 @@ func TestUnansweredLockIsGivenUp(t *testing.T) {
 		"fixed, not granted":  {fixed: true, lock: []string{"drop", refusal}, want: []string{barrier, lookUp}},
 		"fixed, granted":      {fixed: true, lock: []string{"late drop", refusal}, want: []string{barrier, lookUp, byToken}},
 		"fixed, repeated":     {fixed: true, lock: []string{uncertainReply, ""}, want: []string{barrier, byToken}},
-		"fixed, old server":   {fixed: true, old: true, lock: []string{"drop", refusal}, want: []string{barrier, lookUp}},
 	} {
 		bubble(t, func(t *testing.T, f *fake) {
-			f.old = test.old
 			f.script(map[string][]string{"LOCK ": test.lock})
 			h := f.claim(t, "me", 0, "x")
 			defer h.close()

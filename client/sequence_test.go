@@ -25,22 +25,17 @@ func TestSequenceAlter(t *testing.T) {
 
 func TestOnlyAMadeUpKeyHasAnExpiry(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.script(map[string][]string{"SEQNEXT": {":1\r\n", ":2\r\n", ":3\r\n", "-ERR syntax error\r\n", ":4\r\n"}})
+		f.script(map[string][]string{"SEQNEXT": {":1\r\n", ":2\r\n", ":3\r\n"}})
 		s := p.Sequence("s")
 		s.NextFor(t.Context(), "own")
 		s.Next(context.Background())
 		s.Next(seconds(t, 30))
-		for range 2 { // The server is now an older one.
-			if n, err := s.Next(context.Background()); n != 4 || err != nil {
-				t.Errorf("an older server has given %d, %v", n, err)
-			}
-		}
 		var got []string
 		for _, sent := range f.called("SEQNEXT") {
 			_, expiry, _ := strings.Cut(sent, " PX ")
 			got = append(got, expiry)
 		}
-		if got, want := strings.Join(got, ","), ",600000,630000,600000,,"; got != want {
+		if got, want := strings.Join(got, ","), ",600000,630000"; got != want {
 			t.Errorf("the expiries are %s, want %s", got, want)
 		}
 	})

@@ -1,8 +1,6 @@
 package client
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -68,22 +66,6 @@ func TestLateReleaseSparesTheSameAcquisition(t *testing.T) {
 			t.Errorf("x is held by %q after %q", f.owner("x"), late)
 		}
 	})
-}
-
-func TestOldServerGetsNoTokens(t *testing.T) {
-	for _, names := range [][]string{{"x"}, {"x", "y"}} {
-		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			f.old = true
-			hold, err := p.Acquire(t.Context(), LockRequest{Names: names, Owner: "a"})
-			if err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Minute)
-			if err := errors.Join(context.Cause(hold.Context()), hold.Unlock(t.Context())); err != nil || f.owner("x") != "" {
-				t.Errorf("%v; x is held by %q", err, f.owner("x"))
-			}
-		})
-	}
 }
 
 func TestTakeOverWithoutLockInfo(t *testing.T) {

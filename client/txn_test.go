@@ -42,7 +42,7 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 		pooled(t, func(t *testing.T, f *fake, p *Pool) {
 			f.script(map[string][]string{
 				"BEGIN": {":4\r\n"}, "COMMIT": {":9\r\n"}, "ROLLBACK": {"+OK\r\n"}, "INCR": {"-WRONGTYPE\r\n"}, "KGET": {"$-1\r\n"},
-				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"}, "LOCKASSERT": {"-ERR unknown command\r\n"},
+				"KSET": {"$-1\r\n"}, "KDEL": {":0\r\n"}, "LOCKASSERT": {"-NOPERM no\r\n"},
 			})
 			fn := func(tx *Tx) error {
 				c.run(tx)
@@ -59,10 +59,9 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 	}
 }
 
-// A server without LOCKASSERT would commit the other commands.
-func TestUnknownAssertionRollsBack(t *testing.T) {
+func TestIgnoredAssertionRollsBack(t *testing.T) {
 	pooled(t, func(t *testing.T, f *fake, p *Pool) {
-		f.script(map[string][]string{"BEGIN": {":4\r\n"}, "ROLLBACK": {"+OK\r\n"}, "LOCKASSERT": {"-ERR unknown command\r\n"}})
+		f.script(map[string][]string{"BEGIN": {":4\r\n"}, "ROLLBACK": {"+OK\r\n"}, "LOCKASSERT": {"-NOPERM no\r\n"}})
 		err := p.Txn(t.Context(), func(tx *Tx) error {
 			tx.AssertHeld(t.Context(), "lock", 7)
 			return nil

@@ -20,24 +20,14 @@ func (f *fake) waitOptions() (all []string) {
 }
 
 func TestWaitConsistsOfSlices(t *testing.T) {
-	for old, want := range map[bool][]string{
-		false: {"WAIT 3000 KEEP", "WAIT 3000 WAITED 3000 KEEP", "WAIT 1000 WAITED 6000"},
-		true:  {"WAIT 3000 KEEP", "WAIT 3000", "WAIT 3000", "WAIT 1000"},
-	} {
-		pooled(t, func(t *testing.T, f *fake, p *Pool) {
-			f.take("x", "other", time.Hour)
-			f.intercept(func(call string) string {
-				if old && (strings.Contains(call, "KEEP") || strings.Contains(call, "WAITED")) {
-					return "-ERR syntax error\r\n"
-				}
-				return ""
-			})
-			_, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Wait: 7 * time.Second})
-			if got := f.waitOptions(); !errors.Is(err, ErrHeld) || !slices.Equal(got, want) {
-				t.Errorf("%v after %q, want %q", err, got, want)
-			}
-		})
-	}
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		f.take("x", "other", time.Hour)
+		_, err := p.Acquire(t.Context(), LockRequest{Names: []string{"x"}, Wait: 7 * time.Second})
+		want := []string{"WAIT 3000 KEEP", "WAIT 3000 WAITED 3000 KEEP", "WAIT 1000 WAITED 6000"}
+		if got := f.waitOptions(); !errors.Is(err, ErrHeld) || !slices.Equal(got, want) {
+			t.Errorf("%v after %q, want %q", err, got, want)
+		}
+	})
 }
 
 // The server may have granted the lock during an earlier slice, so a quick reply says nothing about its TTL.
@@ -72,7 +62,9 @@ func TestWaiterLeavesASilentConnection(t *testing.T) {
 // A PING on another connection would succeed, so only the request's own silence can end it.
 func TestRequestsLeaveASilentConnection(t *testing.T) {
 	balanced(t, func(t *testing.T, f *fake, n *balancer, p *Pool) {
-		f.script(map[string][]string{"TIMESTAMP": {":1\r\n"}, "KSET": {":1\r\n"}, "KCHANGES": {"*2\r\n:2\r\n*1\r\n*3\r\n:2\r\n+k\r\n:1\r\n"}})
+		f.script(map[string][]string{"TIMESTAMP": {":1\r\n"}, "KSET": {":1\r\n"},
+			"KWATCH OPEN": {"+OK\r\n"}, "KWATCH ADD": {":1\r\n"}, "KWATCH CANCEL": {":1\r\n"},
+			"KWATCH READ": {"*1\r\n*4\r\n+1\r\n:20\r\n" + oneChange + "\r\n" + noError + "\r\n"}})
 		for _, c := range []struct {
 			name      string
 			send      func() error

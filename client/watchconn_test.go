@@ -50,7 +50,6 @@ func (p *puller) want(timestamp int) {
 // the test gets the blocked READ.
 func withKeptWatch(t *testing.T, beside bool, test func(f *feedServers, x *puller, read feedCall)) {
 	withFeedServers(t, func(f *feedServers) {
-		f.keeps.Store(true)
 		x := f.puller("x")
 		defer func() {
 			f.pool.Close()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,7 +22,6 @@ type feedServers struct {
 	calls chan feedCall
 	dials atomic.Int64
 	down  atomic.Bool
-	keeps atomic.Bool // whether the servers know KWATCH OPEN KEEP
 }
 
 // feedCall is a command, preceded by the name of its server.
@@ -69,9 +67,7 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			if len(args) == 3 && args[1] == "READ" && args[2] == millis(nextSlice()) {
 				args[2] = "slice"
 			}
-			if slices.Contains(args, "KEEP") && !f.keeps.Load() {
-				io.WriteString(theirs, "-ERR wrong number of arguments for 'kwatch|open' command\r\n")
-			} else if strings.HasPrefix(args[0], "K") {
+			if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
 			} else {
 				io.WriteString(theirs, "+OK\r\n")
@@ -113,7 +109,7 @@ func (f *feedServers) watch(ctx context.Context, prefix string, since int64) <-c
 // first starts the watch x, and returns the blocked READ.
 func (f *feedServers) first() (<-chan error, feedCall) {
 	x := f.watch(f.t.Context(), "x", 10)
-	f.want("a KWATCH OPEN").reply("+OK")
+	f.want("a KWATCH OPEN KEEP").reply("+OK")
 	f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
 	return x, f.want("a KWATCH READ slice")
 }
@@ -132,16 +128,19 @@ func TestWatchesShareAConnection(t *testing.T) {
 		defer cancel()
 		y := f.watch(ctx, "y", 10)
 		f.interrupt("a KWATCH ADD 2 y SINCE 10", ":10").event(1, 20, oneChange, noError)
-		f.want("a KWATCH READ slice").event(2, 30, oneChange, noError) // x stalls meanwhile.
+		read := f.want("a KWATCH READ slice")
+		time.Sleep(consumerTime) // x stalls.
+		read.reply("*0")
+		f.want("a KWATCH CANCEL 1").reply(":1")
+		f.want("a KWATCH READ slice").event(2, 30, oneChange, noError)
 		if err := <-y; err != nil {
 			f.t.Fatal(err)
 		}
-		f.want("a KWATCH ADD 3 y SINCE 30").reply(":30")
 		f.want("a KWATCH READ slice")
 		<-x
-		f.interrupt("a KWATCH ADD 4 x SINCE 20", ":20")
+		f.interrupt("a KWATCH ADD 3 x SINCE 20", ":20")
 		cancel()
-		f.interrupt("a KWATCH CANCEL 3", ":1").event(4, 20, noChange, "+ERR the history was collected")
+		f.interrupt("a KWATCH CANCEL 2", ":1").event(3, 20, noChange, "+ERR the history was collected")
 		if x, y := <-x, <-y; !errors.Is(x, ErrCollected) || !errors.Is(y, context.Canceled) || f.dials.Load() != 1 {
 			f.t.Errorf("the watches ended with %v and %v on %d connections", x, y, f.dials.Load())
 		}
@@ -157,7 +156,7 @@ func TestWatchesLeaveASilentConnection(t *testing.T) {
 		}
 		f.want("a KWATCH READ slice")
 		time.Sleep(repeatPatience)
-		f.want("b KWATCH OPEN").reply("+OK")
+		f.want("b KWATCH OPEN KEEP").reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 50")
 		f.pool.Close()
 		if err := <-x; !errors.Is(err, ErrClosed) {
@@ -174,16 +173,16 @@ func TestNewWatchLeavesASilentConnectionWithTheOthers(t *testing.T) {
 		f.want("a KWATCH ADD 2 y SINCE 10")
 		f.want("a KWATCH READ slice")
 		time.Sleep(repeatPatience - time.Second)
-		f.want("b KWATCH OPEN")
+		f.want("b KWATCH OPEN KEEP")
 	})
 }
 
 func TestOpenGetsTheTimeOfAPing(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.watch(f.t.Context(), "x", 10)
-		f.want("a KWATCH OPEN")
+		f.want("a KWATCH OPEN KEEP")
 		time.Sleep(dialTimeoutDefault)
-		open := f.want("b KWATCH OPEN")
+		open := f.want("b KWATCH OPEN KEEP")
 		time.Sleep(dialTimeoutDefault - time.Millisecond)
 		open.reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 10")
@@ -198,7 +197,7 @@ func TestTransientErrorMovesASettledConnection(t *testing.T) {
 		read := f.interrupt("a KWATCH ADD 3 y SINCE 10", ":10")
 		time.Sleep(settleTime)
 		read.event(3, 10, noChange, "+CLUSTERDOWN")
-		f.want("b KWATCH OPEN")
+		f.want("b KWATCH OPEN KEEP")
 	})
 }
 
@@ -214,27 +213,21 @@ func TestOnlyAStartedWatchOutlastsAnOutage(t *testing.T) {
 		time.Sleep(time.Minute)
 		f.down.Store(false)
 		time.Sleep(pauseMax)
-		f.want("b KWATCH OPEN").reply("+OK")
+		f.want("b KWATCH OPEN KEEP").reply("+OK")
 		f.want("b KWATCH ADD 1 x SINCE 10").reply(":10")
 		time.Sleep(settleTime)
 		f.want("b KWATCH READ slice").conn.Close()
-		f.want("a KWATCH OPEN") // The backoff has started over.
+		f.want("a KWATCH OPEN KEEP") // The backoff has started over.
 	})
 }
 
 func TestWatchPollsIfItMust(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
 		f.watch(f.t.Context(), "x", 10)
-		f.want("a KWATCH OPEN").reply("-ERR unknown command")
-		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:20\r\n*0")
-		for range pollTime / waitSlice {
-			time.Sleep(waitSlice)
-			f.want("a KCHANGES x SINCE 20 BLOCK 3000").reply("*2\r\n:20\r\n*0")
-		}
-		f.want("a KWATCH OPEN").reply("+OK")
-		f.want("a KWATCH ADD 2 x SINCE 20").reply("-ERR too many watches")
+		f.want("a KWATCH OPEN KEEP").reply("+OK")
+		f.want("a KWATCH ADD 1 x SINCE 10").reply("-ERR too many watches")
 		f.want("a KWATCH READ slice")
-		f.want("a KCHANGES x SINCE 20 BLOCK 3000")
+		f.want("a KCHANGES x SINCE 10")
 		huge := strings.Repeat("x", sharedPrefixMax+1)
 		f.watch(f.t.Context(), huge, 10)
 		f.want("a KCHANGES " + huge + " SINCE 10")
@@ -364,7 +357,7 @@ func TestWatchConnectsWithTheValuesOfItsContext(t *testing.T) {
 			return "secret", nil
 		}
 		f.watch(context.WithValue(f.t.Context(), key{}, true), "x", 10)
-		f.want("a KWATCH OPEN")
+		f.want("a KWATCH OPEN KEEP")
 	})
 }
 
@@ -428,7 +421,7 @@ func TestWatchPollsOnceIfTheMuxGetsNoPassword(t *testing.T) {
 		}
 		f.watch(f.t.Context(), "x", 10)
 		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:11\r\n*0")
-		f.want("a KWATCH OPEN")
+		f.want("a KWATCH OPEN KEEP")
 	})
 }
 
@@ -437,7 +430,7 @@ func TestShortWatchDoesNotWaitForTheMuxToConnect(t *testing.T) {
 		f.watch(seconds(f.t, 5), "x", 10)
 		f.want("a KCHANGES x SINCE 10")
 		f.watch(seconds(f.t, 6), "y", 10)
-		f.want("a KWATCH OPEN")
+		f.want("a KWATCH OPEN KEEP")
 	})
 }
 

@@ -57,7 +57,8 @@ func TestFollowListsAgainAfterCollectedHistory(t *testing.T) {
 		pool := scriptedPool(t, map[string][]string{
 			"TIMESTAMP": {":10", ":20"},
 			"KPREFIX":   {"*2 $-1 *1 *3 $1 a $3 a:1 :1", "*2 $-1 *1 *3 $1 b $3 b:2 :1"},
-			"KCHANGES":  {"-ERR the history was collected", "-NOPERM"},
+			// OPEN, and then ADD and READ for each watch.
+			"KWATCH": {"+OK", "-ERR the history was collected", "*0", "-NOPERM", "*0"},
 		})
 		var updates [][]string
 		update := func(addresses []string) { updates = append(updates, addresses) }

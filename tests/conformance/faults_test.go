@@ -56,7 +56,7 @@ func TestConformance(t *testing.T) {
 		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
 		{{"LongWait", longWait}, {"Election", election}, {"KeptWatch", keptWatch}, {"StalledConsumer", stalledConsumer}},
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
-		{{"OlderCluster", olderCluster}, {"DelayedRelease", delayedRelease}},
+		{{"DelayedRelease", delayedRelease}},
 		{{"CutOff", cutOff}},
 		{{"ReleaseAfterAdoption", releaseAfterAdoption}},
 		{{"UnansweredChecks", unansweredChecks}},
