@@ -69,6 +69,8 @@ func (f *feedServers) dial(_ context.Context, _, addr string) (net.Conn, error) 
 			}
 			if strings.HasPrefix(args[0], "K") {
 				f.calls <- feedCall{addr + " " + strings.Join(args, " "), theirs}
+			} else if args[len(args)-1] == "wrong" {
+				io.WriteString(theirs, "-WRONGPASS no\r\n")
 			} else {
 				io.WriteString(theirs, "+OK\r\n")
 			}
@@ -221,16 +223,43 @@ func TestOnlyAStartedWatchOutlastsAnOutage(t *testing.T) {
 	})
 }
 
-func TestWatchPollsIfItMust(t *testing.T) {
+func TestWatchBeyondTheLimitGetsItsOwnConnection(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		f.watch(f.t.Context(), "x", 10)
+		x, _ := f.first()
+		y := f.watch(f.t.Context(), "y", 10)
+		f.want("a KWATCH ADD 2 y SINCE 10")
+		shared := f.want("a KWATCH READ slice")
+		shared.reply("*0\r\n-ERR too many watches")
 		f.want("a KWATCH OPEN KEEP").reply("+OK")
-		f.want("a KWATCH ADD 1 x SINCE 10").reply("-ERR too many watches")
-		f.want("a KWATCH READ slice")
-		f.want("a KCHANGES x SINCE 10")
+		f.want("a KWATCH ADD 1 y SINCE 10").reply(":10")
+		f.want("a KWATCH READ slice").event(1, 20, oneChange, noError)
+		shared.event(1, 20, oneChange, noError)
+		if err := errors.Join(<-x, <-y); err != nil || f.dials.Load() != 2 {
+			f.t.Errorf("%v on %d connections", err, f.dials.Load())
+		}
+	})
+}
+
+func TestHugePrefixGetsItsOwnConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.first()
 		huge := strings.Repeat("x", sharedPrefixMax+1)
-		f.watch(f.t.Context(), huge, 10)
-		f.want("a KCHANGES " + huge + " SINCE 10")
+		result := f.watch(f.t.Context(), huge, 10)
+		f.want("a KWATCH OPEN KEEP").reply("+OK")
+		f.want("a KWATCH ADD 1 " + huge + " SINCE 10").reply("-ERR too many watches")
+		if err := <-result; !refused(err) { // Another private connection would not help.
+			f.t.Error(err)
+		}
+	})
+}
+
+func TestRefusedOpenEndsTheWatch(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		result := f.watch(f.t.Context(), "x", 10)
+		f.want("a KWATCH OPEN KEEP").reply("-NOAUTH")
+		if err := <-result; !refused(err) || len(f.calls) > 0 {
+			f.t.Errorf("the watch ended with %v after %d further commands", err, len(f.calls))
+		}
 	})
 }
 
@@ -410,33 +439,76 @@ func TestStartingWatchEndsWithAContextOnAnotherClock(t *testing.T) {
 	})
 }
 
-func TestWatchPollsOnceIfTheMuxGetsNoPassword(t *testing.T) {
-	withFeedServers(t, func(f *feedServers) {
-		var calls atomic.Int64
-		f.pool.o.GetPassword = func(context.Context) (string, error) {
-			if calls.Add(1) <= 2 {
-				return "", errEnough
+func TestWatchConnectsItselfIfTheMuxGetsNoValidPassword(t *testing.T) {
+	for failures, failure := range map[int64]error{2: errEnough, 1: nil} { // After an error, the mux tries the other address.
+		withFeedServers(t, func(f *feedServers) {
+			var calls atomic.Int64
+			f.pool.o.GetPassword = func(context.Context) (string, error) {
+				if calls.Add(1) <= failures {
+					return "wrong", failure
+				}
+				return "secret", nil
 			}
-			return "secret", nil
+			f.watch(f.t.Context(), "x", 10)
+			f.want("a KWATCH OPEN KEEP").reply("+OK")
+			f.want("a KWATCH ADD 2 x SINCE 10").reply(":10")
+			f.want("a KWATCH READ slice")
+			f.watch(f.t.Context(), "y", 10)
+			f.want("a KWATCH ADD 3 y SINCE 10") // The connection is the shared one.
+		})
+	}
+}
+
+func TestWatchEndsIfItsOwnPasswordIsWrong(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		f.pool.o.GetPassword = func(context.Context) (string, error) { return "wrong", nil }
+		if err := <-f.watch(f.t.Context(), "x", 10); !refused(err) || f.dials.Load() != 2 {
+			f.t.Errorf("the watch ended with %v after %d connections", err, f.dials.Load())
 		}
-		f.watch(f.t.Context(), "x", 10)
-		f.want("a KCHANGES x SINCE 10").reply("*2\r\n:11\r\n*0")
-		f.want("a KWATCH OPEN KEEP")
 	})
 }
 
-func TestShortWatchDoesNotWaitForTheMuxToConnect(t *testing.T) {
+func TestShortWatchDividesItsTimeAmongTheAddresses(t *testing.T) {
 	withFeedServers(t, func(f *feedServers) {
-		f.watch(seconds(f.t, 5), "x", 10)
-		f.want("a KCHANGES x SINCE 10")
-		f.watch(seconds(f.t, 6), "y", 10)
-		f.want("a KWATCH OPEN KEEP")
+		f.pool.o.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == "a" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return f.dial(ctx, network, addr)
+		}
+		f.watch(f.t.Context(), "long", 10) // The shared connection waits for a.
+		short := f.watch(seconds(f.t, 1), "x", 10)
+		time.Sleep(time.Second / 2)
+		f.want("b KWATCH OPEN KEEP").reply("+OK")
+		f.want("b KWATCH ADD 1 x SINCE 10").reply(":10")
+		f.want("b KWATCH READ slice")
+		if err := <-short; !errors.Is(err, context.DeadlineExceeded) {
+			f.t.Error(err)
+		}
+		f.want("b KWATCH CANCEL 1")
+	})
+}
+
+func TestOnlyAShortWatchAvoidsTheSharedConnection(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		for _, timeout := range []time.Duration{5 * time.Second, 6 * time.Second} {
+			ctx, cancel := context.WithTimeout(f.t.Context(), timeout)
+			defer cancel()
+			f.watch(ctx, "x", 10)
+			f.want("a KWATCH OPEN KEEP")
+		}
+		f.watch(f.t.Context(), "y", 10)
+		if len(f.calls) > 0 || f.dials.Load() != 2 {
+			f.t.Errorf("the watches have opened %d connections, want 2", f.dials.Load())
+		}
 	})
 }
 
 func TestWatchOfAPoolWithoutAddressesDoesNotStart(t *testing.T) {
 	p := NewPool(Options{})
-	if _, err := p.nextPage(t.Context(), &feedCursor{query: []string{"x"}}); err == nil || p.starter.last != nil {
+	cursor := &feedCursor{mux: p.watches, query: []string{"x"}}
+	if _, err := cursor.nextPage(t.Context()); err == nil || p.starter.last != nil {
 		t.Errorf("the watch began its request, and ended with %v", err)
 	}
 }
