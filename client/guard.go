@@ -2,103 +2,85 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 )
 
-// quotedBytes is how much of a name an error reply shows.
-const quotedBytes = 128
-
-// guard refuses the writes that a transaction's function would repeat. If the function writes one of its transaction's keys
-// outside that transaction, the write commits at once and makes the attempt conflict. Later attempts must not change that
-// key in this way again. In doubt, the guard allows a write.
+// guard stops a transaction's function from repeating a write outside its transaction. Such a write commits at once. If
+// the attempt uses the same name, it can then conflict, and every further attempt would write again.
+//
+// The rule is: if an attempt has used a name through its Tx and has also written it outside, later attempts may not write
+// it outside again. In doubt, the guard allows a command.
 type guard struct {
-	pool *Pool
 	// outer is the guard of the surrounding transaction, or nil.
 	outer *guard
 
 	mu sync.Mutex
-	// start is the timestamp of the last attempt, and running is set during its function.
-	start   int64
-	running bool
-	// commands and writes are those of the last attempt.
-	commands [][]string
-	writes   []outsideWrite
-	// causes has the outside writes that have caused a conflict.
-	causes map[use]bool
-	// earlyCauses are those that preceded their name's first use. They last for one attempt.
-	earlyCauses []use
+	// used and written have the names of the current attempt. They are nil unless its function is running.
+	used, written map[guardedName]bool
+	// barred has the names that an earlier attempt has both used and written.
+	barred map[guardedName]bool
 }
 
-// writtenName is a key or a sequence.
-type writtenName struct {
-	sequence bool
-	text     string
-}
+// guardedName is a key or a sequence.
+type guardedName struct{ kind, text string }
 
-// use is the way in which a request outside the transaction has used a name. The reply to a command does not show whether
-// it has written, so only the same command with the name as the same argument counts as its repetition.
-type use struct {
-	name writtenName
-	// command and argument are zero for a sequence and for a nested transaction, whose writes are known.
-	command  string
-	argument int
-}
+// access is what a command does with its first argument, as far as the guard knows.
+type access int
 
-// usesOf returns what a command may write each time that it runs. Any argument may be a key.
-func usesOf(args []string) (uses []use) {
+const (
+	accessNone   access = iota // It is no key or sequence, or the command reads only its history.
+	accessUse                  // The command may not write, or its repetition changes nothing.
+	accessDelete               // It bars nothing, but is refused like a write. Otherwise "delete, then set" would lose the key.
+	accessWrite                // The command writes unless its condition fails.
+)
+
+// wrote reports whether a command with this result has certainly written.
+func (a access) wrote(r Reply, err error) bool { return a == accessWrite && err == nil && !r.Nil() }
+
+// accessOf returns the name in a command's first argument, and what the command does with it.
+func accessOf(args []string) (guardedName, access) {
 	command := strings.ToUpper(args[0])
-	if strings.HasSuffix(command, "SETNX") {
-		return nil
+	if len(args) < 2 || strings.HasPrefix(command, "LOCK") {
+		return guardedName{}, accessNone
 	}
-	if command == "SEQNEXT" && len(args) > 1 {
-		if slices.ContainsFunc(args[2:], func(option string) bool { return strings.EqualFold(option, "IDEM") }) {
-			return nil
+	name := guardedName{"key", args[1]}
+	if strings.HasPrefix(command, "SEQ") {
+		name.kind = "sequence"
+	}
+	switch command {
+	case "UNLOCK", "LEASE":
+		return name, accessNone
+	case "KGET":
+		if hasWord(args[2:], "ASOF") {
+			return name, accessNone
 		}
-		return []use{{name: writtenName{sequence: true, text: args[1]}}}
-	}
-	for i, arg := range args[1:] {
-		uses = append(uses, use{writtenName{text: arg}, command, i})
-	}
-	return uses
-}
-
-// alwaysChanges reports whether a command is known to change its key each time that it runs.
-func alwaysChanges(args []string) bool {
-	command := strings.ToUpper(args[0])
-	if command == "SET" || command == "KSET" {
-		isCondition := func(option string) bool {
-			return slices.Contains([]string{"NX", "IFEQ", "IFNE", "IFREV", "IFTS"}, strings.ToUpper(option))
+	case "SET", "KSET":
+		if setCertainlyWrites(args[min(3, len(args)):]) {
+			return name, accessWrite
 		}
-		return !slices.ContainsFunc(args[min(3, len(args)):], isCondition)
+	case "SEQNEXT":
+		if !hasWord(args[2:], "IDEM") {
+			return name, accessWrite
+		}
+	case "MSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY", "HINCRBY", "LPUSH", "RPUSH", "XADD":
+		return name, accessWrite
+	case "KDEL", "DEL":
+		return name, accessDelete
 	}
-	begins := func(prefix string) bool { return strings.HasPrefix(command, prefix) }
-	return command == "MSET" || slices.ContainsFunc([]string{"INCR", "DECR", "HINCR", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}, begins)
+	return name, accessUse
 }
 
-// kindUsedBy returns the kind of the names whose present state a command with arguments may use, or "".
-func kindUsedBy(args []string) string {
-	command := strings.ToUpper(args[0])
-	historical := command == "KGET" && slices.ContainsFunc(args[2:], func(option string) bool { return strings.EqualFold(option, "ASOF") })
-	concernsLocks := strings.HasPrefix(command, "LOCK") || command == "UNLOCK" || command == "LEASE"
-	if historical || concernsLocks {
-		return ""
-	}
-	return writtenName{sequence: strings.HasPrefix(command, "SEQ")}.kind()
-}
-
-// outsideWrite is a successful request outside the transaction.
-type outsideWrite struct {
-	use
-	// position is the number of the attempt's commands before it.
-	position int
-	// commit is the timestamp of a nested transaction, which may only have read the key, or 0.
-	commit int64
-	// always is the result of alwaysChanges.
-	always bool
+// setCertainlyWrites reports whether a SET or KSET with these options can change an existing key, and shows that by a
+// reply that is not nil. With GET, the reply is the old value even if a comparison has failed.
+func setCertainlyWrites(options []string) bool {
+	i := slices.IndexFunc(options, func(o string) bool { return strings.EqualFold(o, "IFREV") })
+	revisionZero := i >= 0 && i+1 < len(options) && options[i+1] == "0"
+	createsOnly := revisionZero || hasWord(options, "NX")
+	compares := hasWord(options, "IFEQ") || hasWord(options, "IFNE")
+	return !createsOnly && !(compares && hasWord(options, "GET"))
 }
 
 type guardKey struct{ pool *Pool }
@@ -110,192 +92,74 @@ func guardOf(ctx context.Context, p *Pool) *guard {
 }
 
 // run calls the function of an attempt.
-func (g *guard) run(tx *Tx, fn func(*Tx) error) error {
+func (g *guard) run(fn func() error) error {
 	g.mu.Lock()
-	g.start, g.running = tx.start, true
-	g.commands, g.writes = nil, nil
+	g.used, g.written = map[guardedName]bool{}, map[guardedName]bool{}
 	g.mu.Unlock()
-	defer func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.running = false
-	}()
-	return fn(tx)
+	defer g.endAttempt()
+	return fn()
 }
 
-// recordCommand notes a command of the transaction.
-func (g *guard) recordCommand(args []string) {
+func (g *guard) endAttempt() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.commands = append(g.commands, slices.Clone(args))
+	for name := range g.written {
+		if g.used[name] {
+			g.barred[name] = true
+		}
+	}
+	g.used, g.written = nil, nil
 }
 
-// recordWrite notes a write outside the transaction and those around it.
-func (g *guard) recordWrite(u use, commit int64, always bool) {
+// recordUse notes a command of the transaction itself.
+func (g *guard) recordUse(name guardedName, a access) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if a != accessNone && g.used != nil {
+		g.used[name] = true
+	}
+}
+
+// recordWrite notes a write outside the transaction and those around it. g may be nil.
+func (g *guard) recordWrite(name guardedName) {
 	for ; g != nil; g = g.outer {
 		g.mu.Lock()
-		if g.running {
-			g.writes = append(g.writes, outsideWrite{u, len(g.commands), commit, always})
+		if g.written != nil {
+			g.written[name] = true
 		}
 		g.mu.Unlock()
 	}
 }
 
-// findCause notes the name in the attempt's error, if an outside write of it has caused that error. Other goroutines do
-// not use the fields that it needs, because the function is not running.
-func (g *guard) findCause(ctx context.Context, err error, pessimistic bool) {
-	for _, u := range g.earlyCauses {
-		delete(g.causes, u)
-	}
-	g.earlyCauses = nil
-	// If one early write of a name counts, all do. A deletion could otherwise precede a write that is then refused.
-	early := map[writtenName]bool{}
-	for _, w := range g.writes {
-		// A pessimistic attempt sees the writes that precede its lock. An early write with a condition may be a
-		// repair that is safe to repeat, such as the refill of a bucket.
-		if w.always && !pessimistic && w.name.isNamedBy(err) {
-			early[w.name] = early[w.name] || g.uses(ctx, g.commands, w.name)
-		}
-	}
-	for _, w := range g.writes {
-		if g.causes[w.use] || !w.name.isNamedBy(err) || !g.existed(ctx, w.name, g.start) {
-			continue
-		}
-		if !g.uses(ctx, g.commands[:w.position], w.name) {
-			if !early[w.name] {
-				continue
-			}
-			g.earlyCauses = append(g.earlyCauses, w.use)
-		}
-		certain := w.commit == 0 || w.name.sequence
-		g.causes[w.use] = certain || g.version(ctx, w.name, w.commit).number("timestamp") == w.commit
-	}
-}
-
-// uses reports whether a name is a key of some command. It asks the server once for each command and position.
-func (g *guard) uses(ctx context.Context, commands [][]string, name writtenName) bool {
-	asked := map[use]bool{}
-	return slices.ContainsFunc(commands, func(args []string) bool {
-		place := use{name, args[0], slices.Index(args[1:], name.text)}
-		if place.argument < 0 || asked[place] || kindUsedBy(args) != name.kind() {
-			return false
-		}
-		asked[place] = true
-		keys, err := g.pool.call(ctx, true, append([]string{"COMMAND", "GETKEYSANDFLAGS"}, args...)...)
-		if err != nil {
-			return place.argument == 0 && serverErrorHas(err, "NOPERM ")
-		}
-		return slices.ContainsFunc(keys.Parts, func(key Reply) bool { return key.Parts[0].Text == name.text })
-	})
-}
-
-// existed reports whether a name is a sequence, or a key that was readable at a timestamp.
-func (g *guard) existed(ctx context.Context, name writtenName, at int64) bool {
-	return name.sequence || len(g.version(ctx, name, at).Parts) > 0
-}
-
-// version returns the metadata of a key at a timestamp. It has no parts if the key is missing or unreadable.
-func (g *guard) version(ctx context.Context, key writtenName, at int64) *Reply {
-	r, _ := g.pool.call(ctx, true, "KGET", key.text, "META", "ASOF", decimal(at))
-	return &r
-}
-
-// repeats reports whether a write would repeat a cause in the transaction or in one around it. A write that creates its
-// key does not.
-func (g *guard) repeats(ctx context.Context, u use) bool {
-	if g == nil {
-		return false
-	}
-	g.mu.Lock()
-	isCause := g.running && (g.causes[u] || g.causes[use{name: u.name}])
-	start := g.start
-	g.mu.Unlock()
-	if !isCause {
-		return g.outer.repeats(ctx, u)
-	}
-	return g.existed(ctx, u.name, start)
-}
-
-// wouldChange reports whether a command changes a key, by running it in a transaction that rolls back.
-func (g *guard) wouldChange(ctx context.Context, args []string, key string) (changes bool) {
-	_ = g.pool.Txn(ctx, func(tx *Tx) error {
-		_, err := tx.Do(ctx, args...)
-		changes = err == nil && tx.hasWritten(ctx, key)
-		return errTxDone
-	})
-	return changes
-}
-
-// send calls do for a command that belongs to no transaction, or returns its refusal. g may be nil.
-func (g *guard) send(ctx context.Context, args []string, do func() (Reply, error)) (Reply, error) {
-	if g == nil {
-		return do()
-	}
-	uses := usesOf(args)
-	for _, u := range uses {
-		if g.repeats(ctx, u) && (u.name.sequence || g.wouldChange(ctx, args, u.name.text)) {
-			return Reply{}, u.name.refusal()
-		}
-	}
-	r, err := do()
-	// Nil usually means a failed condition, but a script can return it after a write.
-	mayHaveWritten := !r.Nil() || strings.HasPrefix(strings.ToUpper(args[0]), "EVAL")
-	if err == nil && mayHaveWritten {
-		always := alwaysChanges(args)
-		for _, u := range uses {
-			g.recordWrite(u, 0, always)
-		}
-	}
-	return r, err
-}
-
-// nestedCandidates returns the names that the attempt may have written, if it is nested. A name maps to true if
-// alwaysChanges holds for one of its commands.
-func (g *guard) nestedCandidates() map[writtenName]bool {
-	if g.outer == nil {
+// check returns an error if the transaction or one around it refuses an access from outside. g may be nil.
+func (g *guard) check(name guardedName, a access) error {
+	if a != accessWrite && a != accessDelete {
 		return nil
 	}
-	names := map[writtenName]bool{}
-	for _, args := range g.commands {
-		always := alwaysChanges(args)
-		for _, u := range usesOf(args) {
-			names[u.name] = names[u.name] || always
-		}
-	}
-	return names
-}
-
-// checkCommit returns a refusal if the commit would repeat a write that has made a surrounding transaction conflict.
-func (g *guard) checkCommit(ctx context.Context, tx *Tx) error {
-	for name := range g.nestedCandidates() {
-		if g.outer.repeats(ctx, use{name: name}) && (name.sequence || tx.hasWritten(ctx, name.text)) {
-			return name.refusal()
+	for ; g != nil; g = g.outer {
+		g.mu.Lock()
+		barred := g.written != nil && g.barred[name]
+		g.mu.Unlock()
+		if barred {
+			return fmt.Errorf("an earlier attempt used %s %q in its transaction and also wrote it outside; that write remains, "+
+				"and this one was refused; write through tx, or after the transaction has ended", name.kind, name.text)
 		}
 	}
 	return nil
 }
 
-// recordCommit tells the surrounding transactions of the commit.
-func (g *guard) recordCommit(timestamp int64) {
-	for name, always := range g.nestedCandidates() {
-		g.outer.recordWrite(use{name: name}, timestamp, always)
+// send calls do for a command that belongs to no transaction, or returns its refusal. g may be nil.
+func (g *guard) send(args []string, do func() (Reply, error)) (Reply, error) {
+	if g == nil {
+		return do()
 	}
-}
-
-func (n writtenName) kind() string {
-	if n.sequence {
-		return "sequence"
+	name, a := accessOf(args)
+	if err := g.check(name, a); err != nil {
+		return Reply{}, err
 	}
-	return "key"
-}
-
-func (n writtenName) isNamedBy(err error) bool {
-	quoted := strings.NewReplacer("\r", " ", "\n", " ").Replace(n.text[:min(len(n.text), quotedBytes)])
-	server, ok := errors.AsType[*ServerError](err)
-	return ok && strings.HasPrefix(server.Text, fmt.Sprintf("CONFLICT %s '%s' ", n.kind(), quoted))
-}
-
-func (n writtenName) refusal() error {
-	return fmt.Errorf("an earlier attempt wrote %s %q outside its transaction and then conflicted; that write remains, "+
-		"and this repetition was refused; use its tx instead, or write after it has ended", n.kind(), n.text)
+	r, err := do()
+	if a.wrote(r, err) {
+		g.recordWrite(name)
+	}
+	return r, err
 }
