@@ -151,7 +151,7 @@ func (l *Leadership) write(ctx context.Context, keys keyspace, value *string) er
 			return err
 		}
 		// Either the key has changed since it was read, or the leadership has ended.
-		_, err = l.e.pool.renew(ctx, l.hold.h.renewal(l.hold.grants))
+		_, err = l.hold.h.renewal(l.hold.grants).renew(ctx)
 		if errors.Is(err, errTaken) {
 			l.hold.cancel(errTaken)
 		}

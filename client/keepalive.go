@@ -46,8 +46,8 @@ type keeper struct {
 }
 
 // keep starts r. The renewal and the context end with parent.
-func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue error) *keeper {
-	k := &keeper{clock: p.clock, parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
+func (r renewal) keep(parent context.Context, ends time.Time, overdue error) *keeper {
+	k := &keeper{clock: r.pool.clock, parent: parent, renewed: make(chan time.Time, 1), margin: Margin(r.ttl), overdue: overdue, ends: ends}
 	if r.check {
 		k.overdue = nil
 	}
@@ -56,7 +56,7 @@ func (p *Pool) keep(parent context.Context, r renewal, ends time.Time, overdue e
 	k.halt = halt
 	k.timer = time.AfterFunc(k.clock.until(ends)-k.margin, k.check)
 	context.AfterFunc(renewing, func() { k.timer.Stop() })
-	p.renewerOf(r).add(renewing, r, ends, k.expires, k.stop)
+	r.renewer().add(renewing, r, ends, k.expires, k.stop)
 	return k
 }
 

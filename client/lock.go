@@ -91,7 +91,7 @@ func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 	err := h.acquire(acquiring)
 	if err == nil && h.scope().Err() == nil {
 		grants := h.grants(r.Names)
-		return &Hold{keeper: p.keep(h.scope(), h.renewal(grants), h.ends, errLockOverdue), h: h, grants: grants}, nil
+		return &Hold{keeper: h.renewal(grants).keep(h.scope(), h.ends, errLockOverdue), h: h, grants: grants}, nil
 	}
 	cancel() // The caller waits for the release only briefly.
 	// A campaign revokes its lease instead, which also gives up the unanswered requests.
@@ -103,7 +103,7 @@ func (p *Pool) Acquire(ctx context.Context, r LockRequest) (*Hold, error) {
 	}
 	err = interrupted(ctx, err)
 	if held, ok := errors.AsType[*HeldError](err); ok {
-		p.nameHolders(ctx, held)
+		h.nameHolders(ctx, held)
 	}
 	return nil, err
 }

@@ -98,9 +98,9 @@ func parseHolders(info Reply) (holders []Holder) {
 }
 
 // nameHolders adds the holders to e if a server names them in time. A server that does not is not left for that.
-func (p *Pool) nameHolders(ctx context.Context, e *HeldError) {
+func (h *claim) nameHolders(ctx context.Context, e *HeldError) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(holdersTimeout, cancel).Stop()
-	e.Holders, _ = p.Holders(ctx, e.Names[0])
+	e.Holders, _ = h.pool.Holders(ctx, e.Names[0])
 }
