@@ -127,6 +127,24 @@ func TestNextBatchCancelsTheWatchOfAnAbsentConsumer(t *testing.T) {
 	}
 }
 
+func TestPrivateConnectionReturnsWithItsWatch(t *testing.T) {
+	withFeedServers(t, func(f *feedServers) {
+		go func() {
+			for range f.pool.Watch(seconds(f.t, 1), "x", 10) {
+				break
+			}
+		}()
+		f.want("a KWATCH OPEN KEEP").reply("+OK")
+		f.want("a KWATCH ADD 1 x SINCE 10").reply(":10")
+		f.want("a KWATCH READ slice").event(1, 20, changeAt(20), noError)
+		began := time.Now()
+		f.want("a KWATCH CANCEL 1").reply(":1")
+		if _, err := f.pool.Do(f.t.Context(), "PING"); err != nil || time.Since(began) != 0 || f.dials.Load() != 1 {
+			f.t.Errorf("a call ended after %v with %v on %d connections", time.Since(began), err, f.dials.Load())
+		}
+	})
+}
+
 func TestPagesPrecedeTheEndOfARegistration(t *testing.T) {
 	withKeptWatch(t, true, func(f *feedServers, x *puller, read feedCall) {
 		read.event(1, 21, changeAt(21), noError)
