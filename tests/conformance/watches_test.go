@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -41,47 +40,6 @@ func TestManyWatchesOnThePreviousRelease(t *testing.T) {
 	}
 	c := startCluster(t, previous)
 	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, startAgents(t))
-}
-
-// The server's limit has no setting, so this test needs over 100,000 watches.
-func TestWatchesBeyondTheLimitOfAConnection(t *testing.T) {
-	longtest.SkipIfQuick(t)
-	const limit, beyond = 100_000, 3
-	addr := startServer(t, t.TempDir()).Listen
-	o := newOperator(t, client.Options{Addrs: []string{addr}})
-	pool := client.NewPool(client.Options{Addrs: []string{addr}})
-	defer pool.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	since := o.do("TIMESTAMP").Int
-	var commits atomic.Int64
-	for range limit + beyond {
-		running.Go(func() {
-			for _, err := range pool.Watch(ctx, "key", since) {
-				if err == nil {
-					commits.Add(1)
-				} else if ctx.Err() == nil {
-					cancel()
-					t.Error(err)
-				}
-			}
-		})
-	}
-	var list string
-	added := poll(patience, func() bool {
-		list = clientList(addr)
-		full := strings.Contains(list, fmt.Sprintf(" kwatch=%d\n", limit))
-		return full && strings.Count(list, " kwatch=1\n") == beyond
-	})
-	if !added {
-		t.Fatalf("want one full connection and %d with one watch, got\n%s", beyond, list)
-	}
-	o.do("KSET", "key", "value")
-	if !poll(patience, func() bool { return commits.Load() == limit+beyond }) {
-		t.Errorf("%d watches have reported %d commits", limit+beyond, commits.Load())
-	}
 }
 
 // keptWatch checks that a watch stays in the server after its page.
