@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"time"
+
+	"kahuna/internal/base/clock/backoff"
 )
 
 // Bounds of the exponential backoff between retries. Jitter keeps the clients of a failed server
@@ -38,7 +40,7 @@ func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) err
 		}
 	}()
 	reached := time.Now()
-	for pause := pauseFirst; ; pause = min(2*pause, pauseMax) {
+	for pauses := backoff.New(pauseFirst, pauseMax); ; {
 		began := time.Now()
 		err = once(ctx, p.Attempt, do)
 		if server := (*ServerError)(nil); errors.As(err, &server) {
@@ -58,7 +60,7 @@ func (c *Client) Try(ctx context.Context, p Policy, do func(context.Context) err
 		if c.conn != nil {
 			c.leave()
 		}
-		if !sleep(ctx, jittered(pause)) {
+		if !sleep(ctx, jittered(pauses.Next())) {
 			return err
 		}
 	}

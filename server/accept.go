@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/redis/resp"
 )
 
@@ -28,7 +29,7 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 	}
 	defer s.tasks.Leave()
 	defer context.AfterFunc(s.tasks.Context(), func() { ln.Close() })()
-	backoff := clock.NewBackoff(acceptPauseMin, acceptPauseMax)
+	pauses := backoff.New(acceptPauseMin, acceptPauseMax)
 	for {
 		nc, err := ln.Accept()
 		switch {
@@ -41,11 +42,11 @@ func (s *Server) Serve(ln net.Listener, port PortKind) error {
 			return err
 		case err != nil:
 			s.count.acceptErrors.Add(1)
-			pause := backoff.Next()
+			pause := pauses.Next()
 			s.sampled.Warn().Err(err).Dur("pause", pause).Msg("cannot accept connections; retrying")
 			clock.Pause(s.tasks.Context(), pause)
 		default:
-			backoff.Reset()
+			pauses.Reset()
 			s.admit(nc, port)
 		}
 	}

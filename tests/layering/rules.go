@@ -71,6 +71,7 @@ var layers = []layer{
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},
 	{packages: []string{"raftgroup"}},
+	{packages: in(base, "clock/backoff")},
 	{packages: in(base, "clock")},
 	// The layers below are functions of the log.
 	{packages: in(cluster, "placement"), deterministic: true},

@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/base/chunk"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -101,7 +102,7 @@ const resolvePause = 20 * time.Millisecond
 // resolveChunk is resolve for names that fit into one operation. It sends a Resolve again if that
 // has failed or exceeded one log entry, or if its partition was split.
 func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timestamp) bool {
-	for backoff := clock.NewBackoff(resolvePause, time.Second); len(names) > 0; {
+	for pauses := backoff.New(resolvePause, time.Second); len(names) > 0; {
 		parts := chunk.ByID(names, r.d.router.Partition)
 		ops := make([]op.Op, len(parts), len(parts)+1)
 		for i, part := range parts {
@@ -120,8 +121,8 @@ func (r record) resolveChunk(ctx context.Context, names []op.Name, at op.Timesta
 		}
 		switch {
 		case progress:
-			backoff.Reset()
-		case len(names) > 0 && !backoff.Pause(ctx):
+			pauses.Reset()
+		case len(names) > 0 && !pauses.Pause(ctx):
 			return false
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/remote"
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 )
 
 // source is a connection to one process of the source. If it finds another process at the address,
@@ -62,11 +62,11 @@ func (s *source) send(ctx context.Context, commands ...[]string) ([]client.Reply
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	began := time.Now()
-	for backoff := clock.NewBackoff(20*time.Millisecond, time.Second); ; {
+	for pauses := backoff.New(20*time.Millisecond, time.Second); ; {
 		replies, err := s.attempt(ctx, commands)
 		_, replied := errors.AsType[*client.ServerError](err)
 		wrongAddress := s.info == nil && !replied && time.Since(began) >= remote.UnreachableTimeout
-		if !temporary(err) || wrongAddress || !backoff.Pause(ctx) {
+		if !temporary(err) || wrongAddress || !pauses.Pause(ctx) {
 			return replies, s.failed(err)
 		}
 	}

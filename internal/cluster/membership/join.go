@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/status/nodestatus"
@@ -27,7 +28,7 @@ func (m *Manager) join(ctx context.Context) {
 		m.cfg.Logger.Info().Strs("join", m.cfg.Join).Int("bootstrap-expect", m.cfg.BootstrapExpect).
 			Msg("waiting for a cluster to join, or for all expected nodes to report that they are empty")
 	}
-	for backoff := clock.NewBackoff(joinPauseMin, joinPauseMax); ; {
+	for pauses := backoff.New(joinPauseMin, joinPauseMax); ; {
 		err := m.joinOnce(ctx)
 		if err == nil {
 			m.setUnready(nil)
@@ -52,7 +53,7 @@ func (m *Manager) join(ctx context.Context) {
 			m.cfg.Logger.Warn().Str("reason", strings.ReplaceAll(err.Error(), "\n", "; ")).Msg("still waiting to join the cluster")
 			warnAt, warned = now+joinWarnInterval, reason
 		}
-		if !backoff.Pause(ctx) {
+		if !pauses.Pause(ctx) {
 			return
 		}
 	}

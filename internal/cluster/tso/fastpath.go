@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
@@ -98,15 +98,15 @@ func (s *Service) revokeEverywhere(ctx context.Context, state *placement.State) 
 
 // revokeAt revokes the fast path on a node until that node leads the partition or ctx ends.
 func (s *Service) revokeAt(ctx context.Context, node string, id uint32) bool {
-	for backoff := clock.NewBackoff(time.Millisecond, revokeRetryMax); ; {
+	for pauses := backoff.New(time.Millisecond, revokeRetryMax); ; {
 		changed := s.deps.Routes.UntilLeaderChange(id)
 		if s.deps.RevokeAt(ctx, node, id) {
 			return true
 		}
 		select {
 		case <-changed.Done():
-			backoff.Reset() // A remote leader becomes ready just after it is known here.
-		case <-time.After(backoff.Next()):
+			pauses.Reset() // A remote leader becomes ready just after it is known here.
+		case <-time.After(pauses.Next()):
 		case <-ctx.Done():
 			return false
 		}

@@ -26,7 +26,7 @@ import (
 
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
@@ -96,7 +96,7 @@ const callTimeout = 2 * time.Second
 // replaced, so Run has to ask periodically.
 func (s *Service) Run(ctx context.Context) {
 	logged := ""
-	for backoff := clock.NewBackoff(retryMin, retryMax); s.awaitLeadership(ctx); {
+	for pauses := backoff.New(retryMin, retryMax); s.awaitLeadership(ctx); {
 		var err error
 		if !s.cfg.Manual {
 			err = s.finalize(ctx, true)
@@ -108,7 +108,7 @@ func (s *Service) Run(ctx context.Context) {
 		if s.Pending() != nil {
 			_ = s.raiseToOldest(ctx) // The loop checks the effect.
 		}
-		if !backoff.Pause(ctx) {
+		if !pauses.Pause(ctx) {
 			return
 		}
 	}

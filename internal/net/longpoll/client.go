@@ -10,7 +10,7 @@ import (
 
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/async/taskgroup"
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 )
 
 // ErrDone is returned by Subscriber.Poll to end a subscription that is no longer needed.
@@ -141,13 +141,13 @@ func (p *Pool) Sync() {
 func (p *Pool) Close() { p.loops.Stop() }
 
 func (p *Pool) maintain(node string) {
-	for backoff := clock.NewBackoff(minBackoff, maxBackoff); p.keep(node); {
+	for pauses := backoff.New(minBackoff, maxBackoff); p.keep(node); {
 		s := p.client.Subscribe(node)
 		s.wanted = func() bool { return p.wanted(node) }
 		if s.Run(p.loops.Context(), p.open(s)) {
-			backoff.Reset()
+			pauses.Reset()
 		}
-		backoff.Pause(p.loops.Context())
+		pauses.Pause(p.loops.Context())
 	}
 }
 

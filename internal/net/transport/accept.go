@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 )
 
 const (
@@ -19,11 +20,11 @@ const (
 // accept accepts connections until the listener is closed. It backs off after temporary errors,
 // such as running out of file descriptors.
 func (n *Network) accept() {
-	backoff := clock.NewBackoff(acceptPauseMin, acceptPauseMax)
+	pauses := backoff.New(acceptPauseMin, acceptPauseMax)
 	for {
 		raw, err := n.cfg.Listener.Accept()
 		if err == nil {
-			backoff.Reset()
+			pauses.Reset()
 			n.admit(raw)
 			continue
 		}
@@ -33,7 +34,7 @@ func (n *Network) accept() {
 		if n.warned.allow("accept") {
 			n.log.Error().Err(err).Msg("failed to accept a peer connection; retrying")
 		}
-		if !backoff.Pause(n.ctx) {
+		if !pauses.Pause(n.ctx) {
 			return
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/op"
 )
 
@@ -195,7 +195,7 @@ func (r *Relay) drop(q *queue) {
 
 // drain sends the batches of a queue until it is empty.
 func (r *Relay) drain(node string, q *queue) {
-	backoff := clock.NewBackoff(retryFirst, retryMax)
+	pauses := backoff.New(retryFirst, retryMax)
 	for {
 		b := r.seal(q)
 		began := time.Now()
@@ -206,13 +206,13 @@ func (r *Relay) drain(node string, q *queue) {
 			if !r.acknowledge(q, b.number) {
 				return
 			}
-			backoff.Reset()
+			pauses.Reset()
 			continue
 		}
 		if !r.fail(node, q, began) {
 			return
 		}
-		backoff.Pause(r.ctx)
+		pauses.Pause(r.ctx)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 )
 
 // The S3 client repeats a request only for about a second. A transfer can take hours, so it must
@@ -27,7 +27,7 @@ const (
 // during the request.
 func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request func() error) error {
 	began := time.Now()
-	for backoff := clock.NewBackoff(s3RetryPauseMin, s3RetryPauseMax); ; {
+	for pauses := backoff.New(s3RetryPauseMin, s3RetryPauseMax); ; {
 		api := b.api.Load()
 		err := request()
 		superseded := b.api.Load() != api
@@ -36,7 +36,7 @@ func (b *bucket) retry(ctx context.Context, temporary func(error) bool, request 
 			return err
 		case time.Since(began) >= b.retryFor:
 			return fmt.Errorf("still failing after %v: %w", b.retryFor, err)
-		case !backoff.Pause(ctx):
+		case !pauses.Pause(ctx):
 			return err
 		}
 	}

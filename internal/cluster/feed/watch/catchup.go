@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -15,7 +15,7 @@ func (s *Service) catchUp(ctx context.Context, o op.Changes, progress func(op.Ti
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
 	out := s.readBacklog(reads, &o)
-	for backoff := clock.NewBackoff(router.BackoffMin, time.Second); transient(out.Err) && backoff.Pause(reads); {
+	for pauses := backoff.New(router.BackoffMin, time.Second); transient(out.Err) && pauses.Pause(reads); {
 		out = s.readBacklog(reads, &o)
 	}
 	switch {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/notify"
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/clock/backoff"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 )
@@ -256,7 +256,7 @@ func (t *topic) removeIfIdle() bool {
 func (t *topic) read() {
 	round := t.beginRound()
 	defer t.endRound()
-	for backoff := clock.NewBackoff(router.BackoffMin, time.Second); ; {
+	for pauses := backoff.New(router.BackoffMin, time.Second); ; {
 		since, upTo := t.interval(&round)
 		if len(round) == 0 {
 			return
@@ -269,7 +269,7 @@ func (t *topic) read() {
 		}
 		switch {
 		case transient(out.Err), out.Err != nil && t.s.ctx.Err() != nil:
-			if !backoff.Pause(t.s.ctx) {
+			if !pauses.Pause(t.s.ctx) {
 				return
 			}
 			round = t.beginRound()
@@ -281,7 +281,7 @@ func (t *topic) read() {
 		if t.deliver(round, since, &out.Result) {
 			return
 		}
-		backoff.Reset()
+		pauses.Reset()
 	}
 }
 

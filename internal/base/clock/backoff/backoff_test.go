@@ -1,4 +1,4 @@
-package clock
+package backoff
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBackoff(time.Second, 5*time.Second)
+		b := New(time.Second, 5*time.Second)
 		for range 2 {
 			for _, want := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 5 * time.Second, 5 * time.Second} {
 				began := time.Now()

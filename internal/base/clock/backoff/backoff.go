@@ -1,15 +1,18 @@
-package clock
+// Package backoff has the growing pause between the attempts of a loop.
+package backoff
 
 import (
 	"context"
 	"time"
+
+	"kahuna/internal/base/clock"
 )
 
-// Backoff is the pause between the attempts of a loop. It doubles with each use, up to a limit.
+// Backoff is a pause that doubles with each use, up to a limit.
 type Backoff struct{ first, limit, next time.Duration }
 
-// NewBackoff returns a Backoff whose pauses grow from first to limit.
-func NewBackoff(first, limit time.Duration) Backoff { return Backoff{first, limit, first} }
+// New returns a Backoff whose pauses grow from first to limit.
+func New(first, limit time.Duration) Backoff { return Backoff{first, limit, first} }
 
 // Next returns the length of the next pause, for a caller that waits by itself.
 func (b *Backoff) Next() time.Duration {
@@ -19,7 +22,7 @@ func (b *Backoff) Next() time.Duration {
 }
 
 // Pause sleeps for the next pause. It returns false if ctx ends first.
-func (b *Backoff) Pause(ctx context.Context) bool { return Pause(ctx, b.Next()) }
+func (b *Backoff) Pause(ctx context.Context) bool { return clock.Pause(ctx, b.Next()) }
 
 // Reset starts over at the first pause, as after progress.
 func (b *Backoff) Reset() { b.next = b.first }
