@@ -340,26 +340,6 @@ test("the password function may need the context of a watch's start", async (t) 
   assert.equal(seen[0], "caller");
 });
 
-test("a watch polls on the connection that has refused KWATCH", async (t) => {
-  const sockets = {}; // by command
-  const server = createServer((socket) => {
-    socket.on("error", () => {});
-    socket.on("data", (data) => {
-      for (const [, command] of String(data).toUpperCase().matchAll(/\*\d+\r\n\$\d+\r\n(\w+)/g)) {
-        sockets[command] = socket;
-        if (command !== "KCHANGES") socket.write(command === "KWATCH" ? "-ERR unknown command\r\n" : "+OK\r\n");
-      }
-    });
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const own = new Client(`127.0.0.1:${server.address().port}`);
-  t.after(() => own.close());
-  t.after(() => server.close());
-  own.watch("a", { since: 1n }).next().catch(() => {});
-  await until(() => sockets.KCHANGES);
-  assert(sockets.KCHANGES === sockets.KWATCH);
-});
-
 test("each attempt may create a field outside", async () => {
   const name = randomUUID();
   await operator.hset(name, "n", 0);

@@ -41,15 +41,11 @@ test("the grid shortens only long intervals", (t) => {
   }
 });
 
-simulated("the last slice and one without KEEP are whole", async (client, server) => {
+simulated("the last slice is whole", async (client, server) => {
   server.on("LOCK", null);
-  for (const [timeoutMs, want] of [[2000, "2000"], [4000, "3000"]]) {
-    await sleep(30);
-    server.calls = [];
-    await assert.rejects(client.mutex("a").acquire({ timeoutMs }), LockHeldError);
-    assert.equal(server.received("LOCK").find((command) => !command.includes("KEEP"))[5], want);
-    server.on("LOCK", errorReply("ERR syntax error"), 1);
-  }
+  await sleep(30);
+  await assert.rejects(client.mutex("a").acquire({ timeoutMs: 2000 }), LockHeldError);
+  assert.deepEqual(server.received("LOCK")[0].slice(4), ["WAIT", "2000"]);
 });
 
 simulated("an idle minute", async (_, server) => {

@@ -130,13 +130,6 @@ test("a connection discards a late reply", async (t) => {
   assert.deepEqual(received.map(String), ["first", "last"]);
 });
 
-/** Makes the server answer like release 1.4.0. */
-function refuseVersion6(server) {
-  const previous = server.script;
-  const refused = (command) => command[0] !== "LEASE" && command.some((arg) => arg === "HOLDER" || arg === "OWNER");
-  server.script = (command) => (refused(command) ? errorReply("ERR syntax error") : previous(command));
-}
-
 simulated("LOCK and UNLOCK name the holder", async (client, server) => {
   const lock = client.rwlock("a", { lease: await client.adopt(LEASE) }).read;
   server.on("UNLOCK", ADOPTED);
@@ -145,23 +138,23 @@ simulated("LOCK and UNLOCK name the holder", async (client, server) => {
   assert.deepEqual(server.received("UNLOCK").map((command) => command.slice(3)), [["TOKEN", "7", "LEASE", "42", "HOLDER", "9"]]);
 });
 
-simulated("an older server confirms the holder before UNLOCK", async (client, server) => {
-  const lease = await client.lease({ ttlMs: 600_000 });
-  refuseVersion6(server);
-  for (const [renewed, released] of [[1n, true], [0n, false], [ADOPTED, false]]) {
-    const hold = await client.mutex("a", { lease }).acquire();
-    assert.match(server.received("LOCK").at(-1).join(" "), / 0 LEASE 42 WAIT .* KEEP$/);
-    server.on("LEASE RENEW 42 HOLDER 0", renewed);
-    await hold.release();
-    assert.equal(server.received("UNLOCK").at(-1).slice(3).join(" ") === "TOKEN 7", released);
+simulated("a refused argument changes no later request", async (client, server) => {
+  const lock = client.mutex("a", { lease: await client.lease({ ttlMs: 600_000 }) });
+  for (const message of ["ERR value is not an integer or out of range", "ERR syntax error"]) {
+    server.calls = [];
+    server.on("LOCK", errorReply(message), 1);
+    await assert.rejects(lock.acquire(), { name: "ServerError", message });
+    await lock.run(() => {});
+    assert.equal(server.received("LOCK").length, 2);
+    for (const command of server.received("LOCK")) assert.match(command.join(" "), / 0 LEASE 42 HOLDER 0 WAIT \d+ KEEP$/);
+    assert.deepEqual(server.received("UNLOCK").map((command) => command.slice(3).join(" ")), ["TOKEN 7 LEASE 42 HOLDER 0"]);
   }
 });
 
-simulated("a check names its owner if the server allows", async (client, server) => {
+simulated("a check names its owner", async (client, server) => {
   const hold = await client.mutex("a", { lease: await client.lease({ ttlMs: 9000 }) }).acquire();
-  refuseVersion6(server);
   assert(!(await lostWithin(hold, 4000)));
-  assert.deepEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]]);
+  assert.deepEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner]]);
 });
 
 simulated("checks share no batch with renewals", async (client, server) => {
@@ -312,14 +305,6 @@ simulated("a grant after a wait is renewed before its use", async (client, serve
   server.on("LOCK", null, 2);
   await client.mutex("a").acquire();
   assert.equal(server.calls.at(-1).commands[0][0], "LOCKEXTEND");
-});
-
-simulated("an older server gets no new options", async (client, server) => {
-  const refusals = { KEEP: "ERR syntax error", TOKEN: "ERR syntax error", HOLDER: "ERR value is not an integer" };
-  server.script = (command) => command.filter((arg) => arg in refusals).map((arg) => errorReply(refusals[arg]))[0];
-  const held = [await client.mutex("a").acquire(), await client.lease()];
-  await sleep(200_000);
-  assert(held.every(({ signal }) => !signal.aborted));
 });
 
 simulated("the error names the holder", async (client, server) => {
@@ -506,9 +491,8 @@ simulated("a name without addresses is reported", async (client, server) => {
 });
 
 simulated("an election grants its lease near its lock", async (client, server) => {
-  server.on("LEASE GRANT 6000 NEAR", errorReply("ERR syntax error"), 1);
   await client.election("e", { ttlMs: 6000 }).run("me", () => {});
-  assert.deepEqual(server.received("LEASE").map((command) => command.slice(1).join(" ")), ["GRANT 6000 NEAR e", "GRANT 6000", "REVOKE 42 HOLDER 0"]);
+  assert.deepEqual(server.received("LEASE").map((command) => command.slice(1).join(" ")), ["GRANT 6000 NEAR e", "REVOKE 42 HOLDER 0"]);
 });
 
 simulated("run refuses a generator, whose body would run after the release", async (client, server) => {
@@ -760,7 +744,7 @@ simulated("a silent connection costs seconds on a fast cluster", async (client, 
 });
 
 simulated("estimates keep slow requests alive", async (client, server) => {
-  for (const hello of [SLOW_HELLO, PATIENT_HELLO, errorReply("ERR Syntax error in HELLO option")]) {
+  for (const hello of [SLOW_HELLO, PATIENT_HELLO, errorReply("ERR max number of clients reached")]) {
     server.on("HELLO", hello);
     for (const [command, kind] of Object.entries({ "KSET a": "write", COMMIT: "transaction", "LOCK a": "lease", "UNLOCK a": "lease" })) {
       server.calls = [];

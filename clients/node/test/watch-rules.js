@@ -96,9 +96,8 @@ async function emitAndSettle(server, ...event) {
   await sleep(2);
 }
 
-for (const [keeps, others, verbs] of [[true, [], "READ"], [true, ["b"], "READ"], [false, [], "ADD,READ"]]) {
-  simulated(`a delivery beside ${others.length} other watches takes ${verbs}`, async (client, server) => {
-    if (!keeps) server.on("KWATCH OPEN KEEP", errorReply("ERR wrong number of arguments for 'kwatch|open' command"));
+for (const others of [[], ["b"]]) {
+  simulated(`a delivery beside ${others.length} other watches takes one READ`, async (client, server) => {
     others.forEach((prefix) => first(client, prefix));
     const watch = client.watch("a", { since: 5n });
     for (let position = 6n; position < 10n; position++) {
@@ -109,7 +108,7 @@ for (const [keeps, others, verbs] of [[true, [], "READ"], [true, ["b"], "READ"],
       assert.equal((await next).value.timestamp, position);
       await sleep(4);
     }
-    assert.equal(server.received("KWATCH").map(([, verb]) => verb).join(), verbs);
+    assert.equal(server.received("KWATCH").map(([, verb]) => verb).join(), "READ");
   });
 }
 
@@ -228,16 +227,13 @@ simulated("a transient error moves a single watch at once, and several once a se
   assert.deepEqual(server.received("KCHANGES"), []);
 });
 
-simulated("watches poll for a minute after OPEN is refused permanently", async (client, server) => {
-  server.on("KWATCH OPEN", errorReply("ERR unknown command 'KWATCH'"), 2);
+simulated("a permanent refusal of OPEN ends only the present watches", async (client, server) => {
+  server.on("KWATCH OPEN", errorReply("NOAUTH"), 1);
   server.on("KWATCH OPEN", errorReply("LOADING"), 1);
-  allowPolling(server, "a", LARGE);
-  for (let i = 0; i < 20; i++) first(client, "a");
-  await sleep(59_000);
-  assert.equal(server.received("KWATCH").length, 3);
-  await sleep(10_000);
-  assert.deepEqual(added(server), Array(20).fill(`a@${LARGE}`));
-  assert.equal(open(server).length, 5); // the pool keeps four idle connections
+  assert.equal(String(await first(client, "a")), "ServerError: NOAUTH");
+  first(client, "b");
+  await sleep(100);
+  assert.deepEqual(added(server), ["b@5"]);
 });
 
 simulated("a watch beyond the server's limit polls for one slice", async (client, server) => {

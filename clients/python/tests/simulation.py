@@ -165,7 +165,6 @@ class Server:
         self.connections: list[FakeConnection] = []
         self.names = {"all": ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "second": ["10.0.0.2"]}  # others have the first
         self.lookups_hang = False
-        self.keeps = True  # whether it knows KWATCH OPEN KEEP
         self.answering: Any = None  # the connection of the command that script gets
         self.suspended = 0.0  # how long the client's machine has slept, with its timers stopped
         self._clock = clock
@@ -173,8 +172,6 @@ class Server:
     def answer(self, command: list[str]) -> Any:
         if (reply := self.script(command)) is not NotImplemented:
             return ReplyError(reply) if isinstance(reply, str) else reply
-        if command == ["KWATCH", "OPEN", "KEEP"] and not self.keeps:
-            return ReplyError("wrong number of arguments for 'kwatch|open' command")
         holder = [b"owner", b"app@host:1:ab", b"token", self.TOKEN, b"ttl-ms", 1500]
         replies = {
             "LOCK": self.TOKEN,
@@ -205,13 +202,13 @@ class Server:
         return [command for call in self.calls for command in call.commands if command[: len(words)] == words]
 
     def notify(self, prefix: str, position: int, *, changed: bool = True, error: bytes | None = None) -> None:
-        """Give the watches of a prefix an event. An error ends them, and so does a change without keeps."""
+        """Give the watches of a prefix an event. An error ends them."""
         page = [[position, prefix.encode(), 1, b"value"]] if changed and error is None else []
         for connection in self.connections:
             for tag in [tag for tag, watched in connection.watches.items() if watched == prefix]:
                 connection.events.append([tag.encode(), position, page, error])
                 connection.wake()
-                if error or (page and not self.keeps):
+                if error:
                     del connection.watches[tag]
 
     def drop_connections(self) -> None:

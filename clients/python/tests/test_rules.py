@@ -195,17 +195,6 @@ class LateReplies(unittest.TestCase):
                 self.assertEqual(asyncio.run(run(runtime, listener.getsockname()[1], timed_out)), [b"first", b"last"])
 
 
-def refuse_version_6(server: Server) -> None:
-    """Answer like release 1.4.0."""
-    previous = server.script
-
-    def script(command: list[str]) -> object:
-        refused = command[0] != "LEASE" and {"HOLDER", "OWNER"}.intersection(command)
-        return "syntax error" if refused else previous(command)
-
-    server.script = script
-
-
 class Adoption(unittest.TestCase):
     @simulated
     async def test_lock_and_unlock_name_the_holder(self, client: Client, server: Server) -> None:
@@ -218,24 +207,24 @@ class Adoption(unittest.TestCase):
         self.assertEqual([c[3:] for c in server.received("UNLOCK")], [["TOKEN", "7", "LEASE", "42", "HOLDER", "9"]])
 
     @simulated
-    async def test_an_older_server_confirms_the_holder_before_unlock(self, client: Client, server: Server) -> None:
-        lease = await client.lease(600)
-        refuse_version_6(server)
-        for renewed, released in ((1, True), (0, False), (ADOPTED, False)):
-            hold = await client.mutex("a", lease=lease).acquire()
-            self.assertRegex(" ".join(server.received("LOCK")[-1]), " 0 LEASE 42 WAIT .* KEEP$")
-            server.on("LEASE RENEW 42 HOLDER 0", renewed)
-            await hold.release()
-            self.assertEqual(server.received("UNLOCK")[-1][3:] == ["TOKEN", "7"], released)
+    async def test_a_refused_argument_changes_no_later_request(self, client: Client, server: Server) -> None:
+        lock = client.mutex("a", lease=await client.lease(600))
+        for refusal in "value is not an integer or out of range", "syntax error":
+            server.calls.clear()
+            server.on("LOCK", refusal, times=1)
+            with self.assertRaisesRegex(kahuna.ServerError, refusal):
+                await lock.acquire()
+            await (await lock.acquire()).release()
+            self.assertEqual([(c[4:8], c[-1]) for c in server.received("LOCK")], [(AS_HOLDER, "KEEP")] * 2)
+            self.assertEqual([c[3:] for c in server.received("UNLOCK")], [["TOKEN", "7", *AS_HOLDER]])
 
 
 class Checks(unittest.TestCase):
     @simulated
-    async def test_a_check_names_its_owner_if_the_server_allows(self, client: Client, server: Server) -> None:
+    async def test_a_check_names_its_owner(self, client: Client, server: Server) -> None:
         hold = await client.mutex("a", lease=await client.lease(9)).acquire()
-        refuse_version_6(server)
         self.assertFalse(await hold.wait(4))
-        self.assertEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner], ["LOCKINFO", "a"]])
+        self.assertEqual(server.received("LOCKINFO"), [["LOCKINFO", "a", "OWNER", hold.owner]])
 
     @simulated
     async def test_checks_share_no_batch_with_renewals(self, client: Client, server: Server) -> None:
@@ -408,14 +397,6 @@ class Waits(unittest.TestCase):
         server.on("LOCK", None, times=2)
         await client.mutex("a", ttl=15).acquire()
         self.assertEqual(server.calls[-1].commands[0][0], "LOCKEXTEND")
-
-    @simulated
-    async def test_an_older_server_gets_no_new_options(self, client: Client, server: Server) -> None:
-        refusals = {"KEEP": "syntax error", "TOKEN": "syntax error", "HOLDER": "value is not an integer"}
-        server.script = lambda command: next((refusals[arg] for arg in command if arg in refusals), NotImplemented)
-        held = [await client.mutex("a").acquire(), await client.lease()]
-        await asyncio.sleep(200)
-        self.assertEqual([each.valid for each in held], [True, True])
 
     @simulated
     async def test_the_error_names_the_holder(self, client: Client, server: Server) -> None:
@@ -732,11 +713,10 @@ class Names(unittest.TestCase):
 
     @simulated
     async def test_an_election_grants_its_lease_near_its_lock(self, client: Client, server: Server) -> None:
-        server.on("LEASE GRANT 6000 NEAR", "syntax error", times=1)
         await (await client.election("e", ttl=6).campaign("me")).release()
         self.assertEqual(
             [" ".join(command[1:]) for command in server.received("LEASE")],
-            ["GRANT 6000 NEAR e", "GRANT 6000", "REVOKE 42 HOLDER 0"],
+            ["GRANT 6000 NEAR e", "REVOKE 42 HOLDER 0"],
         )
 
 
@@ -1000,7 +980,7 @@ class Timeouts(unittest.TestCase):
 
     @simulated
     async def test_estimates_keep_slow_requests_alive(self, client: Client, server: Server) -> None:
-        for hello in (SLOW_HELLO, PATIENT_HELLO, "Syntax error in HELLO option"):
+        for hello in (SLOW_HELLO, PATIENT_HELLO, "max number of clients reached"):
             server.on("HELLO", hello)
             for kind, command in (
                 ("write", "KSET a"),
@@ -1269,8 +1249,8 @@ class Watches(unittest.TestCase):
         self.assertEqual(len(server.received("KWATCH OPEN")), 1)
 
     @simulated
-    async def test_a_delivery_is_one_request_if_the_server_keeps_watches(self, _: Client, server: Server) -> None:
-        for server.keeps, others, verbs in (True, "", ["READ"]), (True, "b", ["READ"]), (False, "", ["ADD", "READ"]):
+    async def test_a_delivery_is_one_request(self, _: Client, server: Server) -> None:
+        for others in "", "b":
             async with Client("first:1") as client:
                 waits = await start_watches(client, *others)
                 watch = client.watch("a")
@@ -1279,7 +1259,7 @@ class Watches(unittest.TestCase):
                     asyncio.get_running_loop().call_later(1, server.notify, "a", position)
                     self.assertEqual((await anext(watch)).timestamp, position)
                     await asyncio.sleep(0.004)
-                self.assertEqual([command[1] for command in server.received("")], verbs)
+                self.assertEqual([command[1] for command in server.received("")], ["READ"])
             await asyncio.gather(*waits, return_exceptions=True)
 
     @simulated
@@ -1359,11 +1339,11 @@ class Watches(unittest.TestCase):
         watch = await busy_watch(client, server)
         await asyncio.sleep(0.001)
         (ahead,) = client._pool._multiplexer._busy.values()
-        server.keeps = False
         server.connections[-1].close()
         await asyncio.sleep(1)
         asyncio.get_running_loop().call_later(0.5, ahead.pages.append, (b"102", [[102, b"a", 1, b"value"]]))
         await self.expect_resumption(watch, server, 101)
+        server.connections[-1].close()
         await self.expect_resumption(watch, server, 200)  # a page that follows the old position does not count
 
     async def expect_resumption(self, watch, server: Server, position: int) -> None:
@@ -1521,14 +1501,12 @@ class Watches(unittest.TestCase):
             self.assertEqual(watched(server), [(address, ["a", "b"])])
 
     @simulated
-    async def test_watches_poll_an_older_server_for_a_minute(self, client: Client, server: Server) -> None:
-        server.on("KWATCH OPEN", "unknown command 'KWATCH'", times=2)
-        server.on("KCHANGES", [120, []])
-        server.delays["KCHANGES a"] = 3
-        await start_watches(client, "a")
-        await asyncio.sleep(62)
-        self.assertEqual(len(server.received("KCHANGES a")), 20)
-        self.assertEqual([add[3:] for add in server.received("KWATCH ADD")], [["a", "SINCE", "120"]])
+    async def test_a_refused_open_ends_only_the_present_watches(self, client: Client, server: Server) -> None:
+        server.on("KWATCH OPEN", "NOAUTH", times=1)
+        (refused,) = await start_watches(client, "a")
+        self.assertEqual(repr(refused.exception()), "ServerError('NOAUTH')")
+        await start_watches(client, "b")
+        self.assertEqual(watched(server), [("first:1", ["b"])])
 
     @simulated
     async def test_a_watch_beyond_the_limit_polls_for_one_slice(self, client: Client, server: Server) -> None:
@@ -1600,16 +1578,12 @@ class Fleets(unittest.TestCase):
                 self.assertEqual(on_grid(interval), want)
 
     @simulated
-    async def test_the_last_slice_and_one_without_keep_are_whole(self, client: Client, server: Server) -> None:
+    async def test_the_last_slice_is_whole(self, client: Client, server: Server) -> None:
         server.on("LOCK", None)
-        for timeout, want in ((2, 2000), (4, 3000)):
-            await asyncio.sleep(0.03)
-            server.calls.clear()
-            with self.assertRaises(kahuna.LockHeldError):
-                await client.mutex("a").acquire(timeout)
-            plain = next(command for command in server.received("LOCK") if "KEEP" not in command)
-            self.assertEqual(int(plain[5]), want)
-            server.on("LOCK", "syntax error", times=1)
+        await asyncio.sleep(0.03)
+        with self.assertRaises(kahuna.LockHeldError):
+            await client.mutex("a").acquire(2)
+        self.assertEqual(server.received("LOCK")[0][4:], ["WAIT", "2000"])
 
     @simulated
     async def test_an_idle_minute(self, _: Client, server: Server) -> None:

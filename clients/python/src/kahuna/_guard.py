@@ -216,9 +216,7 @@ def _enclosing(pool: Pool) -> list[Guard]:
     return [] if guards and _in_signal_handler() else guards
 
 
-async def send_guarded(
-    pool: Pool, effect: Effect, *args: Arg, request: Request | None = None, new_options: Sequence[Arg] = ()
-) -> Any:
+async def send_guarded(pool: Pool, effect: Effect, *args: Arg, request: Request | None = None) -> Any:
     """Send a KSET, KDEL or SEQNEXT that belongs to no transaction, or raise its refusal.
 
     IFREV must be the first option. A deletion is never a cause, but must not precede a write that will be refused.
@@ -229,7 +227,7 @@ async def send_guarded(
     for guard in guards:
         if await guard._repeats(name, options[1] if options[:1] == ("IFREV",) else None):
             raise name.refusal()
-    reply = await (request or Request(pool)).run(effect, *args, new_options=new_options)
+    reply = await (request or Request(pool)).run(effect, *args)
     if reply is not None and args[0] != "KDEL":
         for guard in guards:
             guard._writes.append(_Write({name}, len(guard.commands), _always_changes(args)))
