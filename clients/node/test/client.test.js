@@ -2,7 +2,7 @@
 // The server at KAHUNA_TLS_PORT has the certificate in KAHUNA_CA, which is for localhost.
 
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { execFileSync } from "node:child_process";
 import { randomInt, randomUUID } from "node:crypto";
 import dns from "node:dns";
@@ -340,17 +340,6 @@ test("the password function may need the context of a watch's start", async (t) 
   assert.equal(seen[0], "caller");
 });
 
-test("each attempt may create a field outside", async () => {
-  const name = randomUUID();
-  await operator.hset(name, "n", 0);
-  await client.transaction(async (tx) => {
-    const field = Math.min(Number(await tx.call("HLEN", name)), 2);
-    await client.transaction((inner) => inner.call("HSETNX", name, field, 0));
-    await tx.call("HINCRBY", name, "n", 1);
-  });
-  assert.equal(await operator.hlen(name), 3);
-});
-
 test("sequence settings", async () => {
   const sequence = client.sequence(randomUUID());
   await sequence.create({ start: 10, step: -2, min: 0n, max: 10n });
@@ -414,120 +403,123 @@ test("the library's name", async (t) => {
   }
 });
 
-/** Returns a key of which CONFLICT shows only a part, and functions that use it. */
+/** Returns two keys, and functions that use the one called stock. */
 function shop() {
   const other = randomUUID();
-  const stock = `${other}it's\r\n ${"é".repeat(70)}`;
+  const stock = `${other}é`;
   const take = () => client.set(stock, 8);
-  // Each attempt begins with the next helper. Another client makes all but the last conflict on the stock.
-  const contend = async (helpers, { shared = "INCR", pessimistic } = {}) => {
+  // Each attempt begins with the next helper. All but the last then use the stock, and conflict on another key.
+  const contend = async (helpers, [verb, ...options] = ["GET"]) => {
     const work = async (tx) => {
       await helpers.shift()();
       if (helpers.length === 0) return;
-      await tx.call(shared, stock);
-      await tx.set(`${other}/order`, other);
-      await operator.call(shared, stock);
+      await tx.call("INCR", `${other}/turn`);
+      await operator.set(`${other}/turn`, 0);
+      await tx.call(verb, stock, ...options);
     };
-    await client.set(stock, 9);
-    await client.transaction(work, { pessimistic });
+    await client.transaction(work, { timeoutMs: PATIENCE_MS });
     assert.deepEqual(helpers, []);
   };
   return { other, stock, take, contend };
 }
 
 const nested = (...command) => () => client.transaction((tx) => tx.call(...command));
+const refused = (helper) => () => assert.rejects(helper(), { name: "TypeError", message: /that write remains/ });
 
 test("a function writes once outside its transaction", async () => {
-  const { stock, take, contend } = shop();
-  const check = async (helper, pessimistic) => {
+  const { stock, take } = shop();
+  for (const pessimistic of [false, true]) {
     const before = await client.set(stock, 9);
-    let attempts = 0;
-    const work = async (tx) => {
-      assert(attempts++ < 2);
-      await tx.call("INCR", stock);
-      await helper();
-    };
-    await assert.rejects(client.transaction(work, { pessimistic, timeoutMs: PATIENCE_MS }), /that write remains/);
+    const work = async (tx) => [await tx.call("INCR", stock), await take()];
+    await assert.rejects(client.transaction(work, { pessimistic, timeoutMs: PATIENCE_MS }), RegExp(`used key "${stock}"`));
     assert.equal((await client.get(stock)).revision, before + 1n);
-  };
+  }
+  await client.transaction(async (tx) => [await tx.get(stock), await take(), await take()]);
+});
+
+test("a name stays barred", async () => {
+  const { stock, take, contend } = shop();
   for (const helper of [
     take,
-    () => Promise.all([sleep(1).then(async () => (async () => client.set(stock, 8))())]).finally(() => {}),
-    nested("DECR", stock),
+    async () => client.set(stock, 3, { ifRevision: (await client.get(stock)).revision }),
+    () => new Promise((resolve) => setTimeout(() => resolve(take()))),
+    () => client.transaction(take),
+    nested("decr", Buffer.from(stock)),
+    nested("SET", stock, "NX"),
   ]) {
-    await check(helper);
-    await assert.rejects(contend([helper, helper]), /that write remains/);
-    await client.transaction(async (tx) => [await tx.get(stock), await helper()]);
+    await contend([helper, refused(helper)]);
+    await contend([helper, () => {}, refused(take)]);
   }
-  const swap = async () => {
-    const { revision } = await client.get(stock);
-    await client.set(stock, revision, { ifRevision: revision });
-  };
-  for (const helper of [swap, nested("EVAL", "redis.call('DECR', KEYS[1])", 1, Buffer.from(stock))]) {
-    await check(helper);
-    // Before the first use, a conditional write may be repeated.
-    for (const shared of ["INCR", "GET"]) await contend([helper, helper], { shared });
-  }
-  await contend([() => client.delete(stock), nested("SET", stock, 1), swap], { shared: "GET" });
-  await check(take, true);
-  for (const helper of [() => client.sequence(stock).next(), nested("SEQNEXT", stock)]) {
-    await assert.rejects(contend([helper, helper], { shared: "SEQNEXT" }), /wrote sequence/);
-  }
+  for (const helper of [() => client.sequence(stock).next(), nested("SEQNEXT", stock)]) await contend([helper, refused(helper)], ["SEQNEXT"]);
 });
 
-test("only a key counts as a use", async () => {
-  const { other, stock } = shop();
-  await client.set(stock, 9);
-  const run = (...command) => {
-    let refills = 2;
-    const work = async (tx) => {
-      await tx.call(...command, stock);
-      if (refills-- > 0) await client.set(stock, 3, { ifRevision: (await client.get(stock)).revision });
-      await tx.call("DECR", stock);
-    };
-    return client.transaction(work, { timeoutMs: PATIENCE_MS });
-  };
-  for (const command of [["SET", other], ["LOCKINFO"], ["SEQNEXT"], ["ECHO"]]) await run(...command);
-  await assert.rejects(run("EXISTS", other), /that write remains/);
-});
-
-test("a deletion does not precede a refused write", async () => {
+test("a deletion bars nothing but is refused", async () => {
   const { stock, take, contend } = shop();
   for (const remove of [() => client.delete(stock), nested("DEL", stock)]) {
     await contend([remove, remove, take]);
-    await assert.rejects(contend([take, remove]), /that write remains/);
+    await contend([take, refused(remove)]);
     assert.notEqual(await client.get(stock), null);
   }
 });
 
-test("other requests are no cause of a conflict and no repetition", async () => {
+test("a nested transaction counts only if it commits", async () => {
   const { other, stock, take, contend } = shop();
+  const write = async (tx) => [await tx.set(other, 1), await tx.set(stock, 1).catch(() => {})];
+  const rollBack = () => assert.rejects(client.transaction((tx) => write(tx).then(() => Promise.reject(new SyntaxError()))), SyntaxError);
+  await contend([rollBack, take]);
+  await contend([take, refused(() => client.transaction(write))]);
+  assert.equal(await client.get(other), null);
+});
+
+test("a failed condition bars nothing", async () => {
+  const { stock, take, contend } = shop();
+  const fail = () => assert.rejects(client.set(stock, 0, { ifRevision: 1n << 40n }), ConditionError);
+  const compare = ["SET", stock, 0, "IFEQ", "other"];
+  await take();
+  await contend([fail, nested(...compare), nested(...compare, "GET"), take]);
+});
+
+test("a creation or an allocation with a key may be repeated", async () => {
+  const { stock, take, contend } = shop();
+  for (const create of [() => client.set(stock, 1, { ifRevision: 0n }), nested("SET", stock, 1, "nx")]) {
+    const recreate = () => operator.del(stock).then(create);
+    await contend([recreate, take, recreate]);
+  }
+  const sequence = client.sequence(stock);
+  for (const helper of [() => sequence.next({ key: "a" }), nested("SEQNEXT", stock, "idem", "b")]) {
+    await contend([helper, () => sequence.next(), helper], ["SEQNEXT"]);
+  }
+});
+
+test("other names and callers are free", async (t) => {
+  const { other, stock, take, contend } = shop();
+  const rival = new Client(ADDR, { timeoutMs: PATIENCE_MS });
+  t.after(() => rival.close());
   for (const helper of [
     () => client.set(other, stock),
-    () => client.set(`${stock}2`, 1),
-    () => client.delete(stock, { ifRevision: 1n << 40n }),
-    () => assert.rejects(client.set(stock, 0, { ifRevision: 0n }), ConditionError),
-    () => new Promise((done, fail) => setTimeout(() => take().then(() => done(), fail))), // A timer inherits the context.
     () => client.sequence(stock).next(),
+    () => rival.set(stock, 1),
+    AsyncResource.bind(take), // as another request of the program would
     nested("GET", stock),
-    nested("SETNX", stock, 1),
+    nested("EVAL", "redis.call('DECR', KEYS[1])", 1, stock),
   ]) {
     await contend([helper, helper, take, helper]);
   }
-  await contend([take, () => client.set(stock, 1)], { shared: "DEL" });
-  await contend([take, () => {}, take]); // such as the refresh of a cache
-  await contend([take, take], { pessimistic: true });
-  for (const helper of [() => client.sequence(stock).next({ key: "a" }), nested("SEQNEXT", stock, "idem", "b")]) {
-    await contend([helper, helper], { shared: "SEQNEXT" });
-  }
+});
 
-  let finish; // Another transaction awaits a job that runs in the function's context.
-  const waiting = client.transaction(() => new Promise((resolve, reject) => (finish = [resolve, reject])));
-  await until(() => finish);
-  const job = () => {
-    client.set(stock, 5).then(...finish);
-    return new Promise((done) => waiting.finally(() => done()));
-  };
-  await contend([take, job]);
-  assert.equal(await operator.get(stock), "5");
+test("a lock or an earlier version is no use", async () => {
+  const { take, contend } = shop();
+  for (const use of [["LOCKINFO"], ["KGET", "asof", await client.timestamp()], ["SEQNEXT"]]) await contend([take, take], use);
+});
+
+test("a context that outlives its attempt is outside", async () => {
+  const { take, contend } = shop();
+  let late;
+  await contend([take, () => (late = AsyncResource.bind(take)), () => late()]);
+});
+
+test("the storage of the guard is disabled while no function runs", async (t) => {
+  const disable = t.mock.method(AsyncLocalStorage.prototype, "disable");
+  await client.transaction(() => client.transaction(() => {}).then(() => assert.equal(disable.mock.callCount(), 0)));
+  assert.equal(disable.mock.callCount(), 1);
 });

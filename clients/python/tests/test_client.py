@@ -382,118 +382,121 @@ class OutsideWrites(unittest.TestCase):
         self.client = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, db=3))
         self.rival = self.enterContext(kahuna.Client(ADDR, timeout=PATIENCE, db=3))
         self.other = uuid.uuid4().hex
-        self.stock = self.other + "it's\r\n\udcff" + "é" * 70  # CONFLICT shows only a part of it
+        self.stock = self.other + "\udcffé"
         self.client.set(self.stock, 9)
 
     def nested(self, *command: str | int) -> Helper:
         return lambda: self.client.transaction(lambda tx: tx.call(*command))
 
     def take(self) -> None:
-        self.client.set(self.stock, int(self.client.get(self.stock).text) - 1)
+        self.client.set(self.stock, 8)
 
-    def contend(self, *helpers: Helper, shared: str = "INCR", pessimistic: bool = False) -> None:
-        """Begin each attempt with the next helper. Another client makes all but the last conflict on the stock."""
+    def contend(self, *helpers: Helper, use: tuple[str | int, ...] = ("GET",)) -> None:
+        """Begin each attempt with the next helper. All but the last then use the stock, and conflict on another key."""
         left = list(helpers)
 
         def work(tx: kahuna.Transaction) -> None:
             left.pop(0)()
             if left:
-                tx.call(shared, self.stock)
-                tx.set(self.other + "order", self.other)
-                self.rival.transaction(lambda rival: rival.call(shared, self.stock))
+                tx.call("INCR", self.other + "/turn")
+                self.rival.set(self.other + "/turn", 0)
+                tx.call(use[0], self.stock, *use[1:])
 
-        self.client.set(self.stock, 9)
-        self.client.transaction(work, pessimistic=pessimistic)
+        self.client.transaction(work, timeout=PATIENCE)
         self.assertEqual(left, [])
 
-    def test_first_write_is_allowed(self) -> None:
-        def refresh(tx: kahuna.Transaction) -> None:
-            if tx.get(self.stock).text == "9":
-                self.take()
-            tx.set(self.other, 1)
+    def expect_refusal(self, *helpers: Helper, use: tuple[str, ...] = ("GET",)) -> None:
+        """Check that only the last helper is refused."""
+        self.contend(*helpers[:-1], lambda: self.assertRaisesRegex(RuntimeError, "remains", helpers[-1]), use=use)
 
-        self.client.transaction(refresh)
-        self.client.transaction(lambda tx: (tx.get(self.stock), self.take()))
-        self.assertEqual(self.client.get(self.stock).text, "7")
+    def test_a_function_writes_once(self) -> None:
+        def work(tx: kahuna.Transaction) -> None:
+            tx.call("INCR", self.stock)
+            self.take()
 
-    def test_repetition_is_refused(self) -> None:
-        def check(helper: Helper, pessimistic: bool = False) -> None:
-            def work(tx: kahuna.Transaction) -> None:
-                self.assertIsNotNone(next(attempts, None))
-                tx.call("INCR", self.stock)
-                helper()
-
-            attempts = iter(range(2))
+        for pessimistic in False, True:
             before = self.client.get(self.stock).revision
-            with self.assertRaisesRegex(RuntimeError, "that write remains"):
+            with self.assertRaisesRegex(RuntimeError, f"used key '{self.other}.* that write remains"):
                 self.client.transaction(work, pessimistic=pessimistic, timeout=PATIENCE)
             self.assertEqual(self.client.get(self.stock).revision, before + 1)
+        self.client.transaction(lambda tx: (tx.get(self.stock), self.take(), self.take()))
 
+    def test_a_name_stays_barred(self) -> None:
         def swap() -> None:
             self.client.set(self.stock, 3, if_revision=self.client.get(self.stock).revision)
 
-        for helper in swap, self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock):
-            check(helper)
-            for shared in "INCR", "GET":  # Before the first use, a conditional write may be repeated.
-                self.contend(helper, helper, shared=shared)
-        self.contend(lambda: self.client.delete(self.stock), self.nested("SET", self.stock, 1), swap, shared="GET")
-        for helper in self.take, self.nested("DECR", self.stock):
-            check(helper)
-            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, helper, helper)
-        check(self.take, pessimistic=True)
+        def twice_nested() -> None:
+            self.client.transaction(lambda _: self.take())
+
+        for helper in (
+            self.take,
+            swap,
+            twice_nested,
+            self.nested("decr", self.stock),
+            self.nested("SET", self.stock, "NX"),
+        ):
+            self.expect_refusal(helper, helper)
+            self.expect_refusal(helper, lambda: None, self.take)
         for helper in self.client.sequence(self.stock).next, self.nested("SEQNEXT", self.stock):
-            self.assertRaisesRegex(RuntimeError, "wrote sequence", self.contend, helper, helper, shared="SEQNEXT")
+            self.expect_refusal(helper, helper, use=("SEQNEXT",))
 
-    def test_only_a_key_counts_as_a_use(self) -> None:
-        def run(*command: str) -> None:
-            def work(tx: kahuna.Transaction) -> None:
-                tx.call(*command, self.stock)
-                if next(refills, False):
-                    self.client.set(self.stock, 3, if_revision=self.client.get(self.stock).revision)
-                tx.call("DECR", self.stock)
-
-            refills = iter([True, True])
-            self.client.transaction(work, timeout=PATIENCE)
-
-        for command in ["SET", self.other], ["LOCKINFO"], ["SEQNEXT"], ["ECHO"]:
-            run(*command)
-        self.assertRaisesRegex(RuntimeError, "that write remains", run, "EXISTS", self.other)
-
-    def test_deletion_does_not_precede_a_refused_write(self) -> None:
+    def test_a_deletion_bars_nothing_but_is_refused(self) -> None:
         for delete in lambda: self.client.delete(self.stock), self.nested("DEL", self.stock):
             self.contend(delete, delete, self.take)
-            self.assertRaisesRegex(RuntimeError, "that write remains", self.contend, self.take, delete)
-            self.assertEqual(self.client.get(self.stock).text, "9")
+            self.expect_refusal(self.take, delete)
+            self.assertEqual(self.client.get(self.stock).text, "8")
 
-    def test_other_requests_are_no_cause_and_no_repetition(self) -> None:
-        client, stock = self.client, self.stock
+    def test_a_nested_transaction_counts_only_if_it_commits(self) -> None:
+        def write(tx: kahuna.Transaction) -> None:
+            tx.set(self.other, 1)
+            with contextlib.suppress(RuntimeError):
+                tx.set(self.stock, 1)
+
+        def roll_back() -> None:
+            self.assertRaises(ZeroDivisionError, self.client.transaction, lambda tx: (write(tx), 1 / 0))
+
+        self.contend(roll_back, self.take)
+        self.expect_refusal(self.take, lambda: self.client.transaction(write))
+        self.assertIsNone(self.client.get(self.other))
+
+    def test_a_failed_condition_bars_nothing(self) -> None:
+        def fail() -> None:
+            self.assertRaises(kahuna.ConditionError, self.client.set, self.stock, 0, if_revision=1 << 40)
+
+        compare = ("SET", self.stock, 0, "IFEQ", "other")
+        self.contend(fail, self.nested(*compare), self.nested(*compare, "GET"), self.take)
+
+    def test_a_creation_or_an_allocation_with_a_key_may_be_repeated(self) -> None:
+        stock, sequence = self.stock, self.client.sequence(self.stock)
+        for create in lambda: self.client.set(stock, 1, if_revision=0), self.nested("SET", stock, 1, "nx"):
+
+            def recreate(create: Helper = create) -> None:
+                self.rival.delete(stock)
+                create()
+
+            self.contend(recreate, self.take, recreate)
+        for helper in lambda: sequence.next(key="a"), self.nested("SEQNEXT", stock, "idem", "b"):
+            self.contend(helper, sequence.next, helper, use=("SEQNEXT",))
+
+    def test_other_names_and_callers_are_free(self) -> None:
         for helper in (
-            lambda: client.set(self.other, stock),
-            lambda: client.set(stock + "2", 1),
-            lambda: client.delete(stock, if_revision=1 << 40),
-            lambda: self.assertRaises(kahuna.ConditionError, client.set, stock, 0, if_revision=0),
+            lambda: self.client.set(self.other, self.stock),
+            self.client.sequence(self.stock).next,
+            lambda: self.rival.set(self.stock, 1),
             lambda: asyncio.run(asyncio.to_thread(self.take)),  # which inherits the context
-            client.sequence(stock).next,
-            self.nested("GET", stock),
-            self.nested("SETNX", stock, 1),
+            self.nested("GET", self.stock),
+            self.nested("EVAL", "redis.call('DECR', KEYS[1])", 1, self.stock),
         ):
             self.contend(helper, helper, self.take, helper)
-        self.contend(self.take, lambda: client.set(stock, 1), shared="DEL")
-        self.contend(self.take, lambda: None, self.take)  # such as the refresh of a cache
-        self.contend(self.take, self.take, pessimistic=True)
-        for helper in lambda: client.sequence(stock).next(key="a"), self.nested("SEQNEXT", stock, "idem", "b"):
-            self.contend(helper, helper, shared="SEQNEXT")
 
-    def test_signal_handler_may_write(self) -> None:
-        def tick(number: int, frame: object) -> None:
-            del number, frame
-            self.take()
+    def test_a_lock_or_an_earlier_version_is_no_use(self) -> None:
+        for use in ("LOCKINFO",), ("KGET", "asof", self.client.timestamp()), ("SEQNEXT",):
+            self.contend(self.take, self.take, use=use)
 
-        interrupt = functools.partial(signal.raise_signal, signal.SIGUSR1)
-        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
-        for handler in (tick, functools.partial(lambda *_: tick(0, None))):
-            signal.signal(signal.SIGUSR1, handler)
-            self.contend(interrupt, self.take, interrupt)
+    def test_a_context_that_outlives_the_function_is_outside(self) -> None:
+        contexts = []
+        self.contend(self.take, lambda: contexts.append(contextvars.copy_context()))
+        contexts[0].run(self.take)
 
     def test_other_tasks_may_write(self) -> None:
         async def main() -> None:
