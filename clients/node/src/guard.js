@@ -12,7 +12,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 /** The commands that have written their first argument unless their reply is nil. */
 const WRITES = /^(SET|KSET|MSET|APPEND|INCR|INCRBY|INCRBYFLOAT|DECR|DECRBY|HINCRBY|LPUSH|RPUSH|XADD|SEQNEXT)$/;
 /** A deletion bars no name. It is refused for a barred one, because "delete, then set" would otherwise lose the key. */
-const DELETIONS = /^(KDEL|DEL|UNLINK)$/;
+const DELETIONS = /^(KDEL|DEL)$/;
 
 /** @type {AsyncLocalStorage<symbol[]>} The IDs of the attempts around the caller. Timers and connections keep them after their end. */
 const storage = new AsyncLocalStorage();

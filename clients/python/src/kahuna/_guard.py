@@ -20,7 +20,7 @@ from ._request import Arg, decode, encode
 _WRITES = {"SET", "KSET", "MSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY"}
 _WRITES |= {"HINCRBY", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}
 # A deletion bars no name. It is refused for a barred one, because "delete, then set" would otherwise lose the key.
-_DELETIONS = {"KDEL", "DEL", "UNLINK"}
+_DELETIONS = {"KDEL", "DEL"}
 
 _Name = tuple[str, bytes]  # "key" or "sequence", and the name
 
