@@ -48,7 +48,7 @@ export class Client extends Keys {
    * IP addresses in a random order.
    */
   constructor(addresses = "127.0.0.1:6379", { timeoutMs, label, ...options } = {}) {
-    const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created), (created) => new WatchMux(created));
+    const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created), (created) => new WatchMux(created, true));
     super(pool);
     this.#pool = pool;
     this.#label = checkLabel(label);

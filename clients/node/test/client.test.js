@@ -18,6 +18,7 @@ import { Client, ClosedError, ConditionError, LostError, UncertainError } from "
 const ADDR = process.env.KAHUNA_ADDR;
 const LONG = { ttlMs: 3_600_000 }; // no renewal is due within a test
 const PATIENCE_MS = 120_000;
+const WATCHES_MAX = 100_000; // on one connection
 const operator = new Redis(`redis://${ADDR}`);
 const client = new Client(ADDR, { timeoutMs: PATIENCE_MS });
 after(() => {
@@ -251,6 +252,27 @@ test("many watches share a connection and a listener, outside their callers' con
   }
   assert(contexts.length > 0 && contexts.length < 20 && !contexts.includes("caller"), String(contexts));
   assert.deepEqual(getEventListeners(signal, "abort"), []);
+});
+
+// This test costs the server many seconds, so it runs with only one version of ioredis.
+const isIoredis5 = createRequire(import.meta.url)("ioredis/package.json").version.startsWith("5.");
+
+test("watches work beyond the server's limit for one connection", { skip: isIoredis5 }, async (t) => {
+  const name = randomUUID();
+  const own = new Client(ADDR, { timeoutMs: PATIENCE_MS, connectionName: name });
+  t.after(() => own.close());
+  const has = async (count) => (await operator.client("LIST")).split("\n").some((line) => line.includes(name) && line.endsWith(` kwatch=${count}`));
+  const since = await client.timestamp();
+  for (let i = 0; i < WATCHES_MAX; i++) own.watch(`${name}/idle`, { since }).next().catch(() => {});
+  await until(() => has(WATCHES_MAX));
+  const watches = Array.from({ length: 3 }, () => own.watch(`${name}/busy`, { since }));
+  for (const value of ["first", "second"]) {
+    const pages = Promise.all(watches.map((watch) => watch.next()));
+    await until(() => has(watches.length));
+    await client.set(`${name}/busy`, value);
+    assert((await pages).every((page) => page.value.changes[0].value === value));
+  }
+  assert(await has(WATCHES_MAX));
 });
 
 test("an invalid watch ends alone", async () => {

@@ -5,6 +5,9 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { mock } from "node:test";
 import { now } from "../src/clock.js";
 import { UnavailableError } from "../src/index.js";
+import { Pool } from "../src/pool.js";
+import { Cursor } from "../src/watch.js";
+import { WatchMux } from "../src/watchmux.js";
 import { errorReply, SILENCE, simulated, sleep } from "./simulation.js";
 
 /** A number would round this position. */
@@ -16,12 +19,6 @@ const open = (server) => [...server.connections].filter(({ closed }) => !closed)
 /** Returns the timestamp of a watch's first commit, or its error. */
 function first(client, prefix, options = { since: 5n }) {
   return client.watch(prefix, options).next().then(({ value }) => value.timestamp, (error) => error);
-}
-
-/** Makes KCHANGES block for a slice, and return a position. */
-function allowPolling(server, prefix, position) {
-  server.on("KCHANGES", [position, []]);
-  server.delaysMs[`KCHANGES ${prefix}`] = 3000;
 }
 
 simulated("idle watches share one timestamp, one connection and one READ per slice", async (client, server) => {
@@ -224,7 +221,6 @@ simulated("a transient error moves a single watch at once, and several once a se
   await sleep(1150);
   assert([3, 4].includes(server.connections.size)); // it depends on the jitter
   assert(added(server).length < 15);
-  assert.deepEqual(server.received("KCHANGES"), []);
 });
 
 simulated("a permanent refusal of OPEN ends only the present watches", async (client, server) => {
@@ -236,21 +232,56 @@ simulated("a permanent refusal of OPEN ends only the present watches", async (cl
   assert.deepEqual(added(server), ["b@5"]);
 });
 
-simulated("a watch beyond the server's limit polls for one slice", async (client, server) => {
+/** Returns the prefixes that were added, by connection. */
+function addedByConnection(server) {
+  const prefixes = new Map();
+  for (const { connection, commands } of server.calls) {
+    for (const [, verb, , prefix] of commands) {
+      if (verb === "ADD") prefixes.set(connection, (prefixes.get(connection) ?? "") + prefix[0]);
+    }
+  }
+  return [...prefixes.values()];
+}
+
+const FULL = errorReply("ERR too many watches on this connection");
+
+simulated("the watches beyond the server's limit share a second connection", async (client, server) => {
   first(client, "other");
   await sleep(1000);
-  server.on("KWATCH ADD", errorReply("ERR too many watches on this connection"), 1);
-  allowPolling(server, "a", 8n);
-  first(client, "a");
-  await sleep(3100);
-  assert.deepEqual(added(server), ["other@5", "a@5", "a@8"]);
+  server.on("KWATCH ADD", FULL, 2);
+  for (const prefix of ["a", "a"]) first(client, prefix);
+  await sleep(10_000);
+  assert.deepEqual(addedByConnection(server), ["oaa", "aa"]);
+});
+
+simulated("a watch does not continue another watch that has its old tag", async (client, server) => {
+  const pool = new Pool(["first:1"], undefined, {}, () => undefined, (created) => new WatchMux(created, true));
+  const [kept, moved] = ["a", "b"].map((prefix) => new Cursor(pool, prefix, 5n, {}));
+  const next = pool.watches.nextPage(kept);
+  await sleep(100);
+  server.emit("a", 6n, page(6n));
+  await next;
+  moved.tag = kept.tag; // another multiplexer has refused it under that tag
+  pool.watches.nextPage(moved).catch(() => {});
+  await sleep(100);
+  await pool.close();
+  assert.deepEqual(added(server), ["a@5", "b@5"]);
 });
 
 simulated("an oversized watch stays off the shared connection", async (client, server) => {
-  server.on("KCHANGES", errorReply("ERR Protocol error"));
-  first(client, "a".repeat(100_000));
-  await sleep(10);
-  assert.deepEqual(server.received("KWATCH"), []);
+  for (const prefix of ["a", "b".repeat(100_000), "c"]) {
+    first(client, prefix);
+    await sleep(10);
+  }
+  assert.deepEqual(addedByConnection(server), ["ac", "b"]);
+});
+
+simulated("a watch waits while the nodes lack the memory for it", async (client, server) => {
+  server.on("KWATCH ADD", errorReply("TRYAGAIN"), 30);
+  const result = first(client, "a");
+  await sleep(60_000);
+  server.emit("a", 6n, page(6n));
+  assert.equal(await result, 6n);
 });
 
 simulated("only a watch that has reached no server gives up, and the backoff starts over", async (client, server) => {
