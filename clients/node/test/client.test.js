@@ -263,8 +263,10 @@ test("watches work beyond the server's limit for one connection", { skip: isIore
   t.after(() => own.close());
   const has = async (count) => (await operator.client("LIST")).split("\n").some((line) => line.includes(name) && line.endsWith(` kwatch=${count}`));
   const since = await client.timestamp();
-  for (let i = 0; i < WATCHES_MAX; i++) own.watch(`${name}/idle`, { since }).next().catch(() => {});
-  await until(() => has(WATCHES_MAX));
+  for (let count = 1; count <= WATCHES_MAX; count++) {
+    own.watch(`${name}/idle`, { since }).next().catch(() => {});
+    if (count % 10_000 === 0) await until(() => has(count));
+  }
   const watches = Array.from({ length: 3 }, () => own.watch(`${name}/busy`, { since }));
   for (const value of ["first", "second"]) {
     const pages = Promise.all(watches.map((watch) => watch.next()));
