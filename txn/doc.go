@@ -1,23 +1,18 @@
-// Package txn implements the participant side of transactions: how a partition applies prewrites,
-// validates reads, resolves intents, and keeps the transaction record at the primary key.
+// Package txn contains no code. Its subpackages implement transactions, which are strictly serializable.
 //
-// The record alone determines the outcome. It is absent, pending, committed at a timestamp, or
-// aborted.
+// The node that receives a transaction is its coordinator. A transaction within one partition is one log
+// entry there. A transaction across partitions first leaves an intent on each name that it writes. A
+// record at one of its keys, the primary key, then decides whether all intents become versions or none.
+// An operation that meets an intent asks that record, so a transaction ends even if its coordinator fails.
 //
-//  1. Only CommitRecord changes pending to committed, and only before the deadline. Only Push
-//     changes pending or absent to aborted. Both are entries in the primary partition's log, so
-//     exactly one of them wins. A transaction whose operations are known in advance creates its
-//     record in the entry that commits it: only Commit changes absent to committed, and only before
-//     the deadline.
-//  2. A prewrite at the primary, or a Commit, is rejected if any record exists: an operation that
-//     met an intent before the record was written has aborted the transaction.
-//  3. Intents become versions only if the record is committed, and are removed only if it is
-//     aborted.
-//  4. A parallel commit (parallel.go) has a staging record instead of a pending one, and a record
-//     for each other part. A part is rejected after the deadline. Only Decide and the coordinator's
-//     Push end the staging. As an exception to rule 3, the coordinator may resolve intents once the
-//     parts have determined the outcome, because their records stay until all are resolved.
+// The subpackages are, from the client to the log:
 //
-// The design follows Percolator (Peng and Dabek, 2010), with deadlines in oracle timestamps instead
-// of lock timeouts, and the parallel commits of CockroachDB (Taft et al., 2020).
+//   - coord runs a transaction on its coordinator, chooses its commit path, and retries it after a conflict.
+//   - contention finds the keys for which transactions contend, so that coord lets them share a commit.
+//   - commit drives one attempt to commit with intents, and aborts or recovers an attempt that has failed.
+//   - staging decides a parallel commit in place of its coordinator.
+//   - participant holds the rules by which a partition applies intents and records. It is part of the state
+//     machine, so it is deterministic and imports none of the others.
+//
+// docs/internals/transactions.md compares the commit paths, and tests/model has models of the protocols.
 package txn

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // attempt is the state of one attempt to commit.
@@ -115,7 +115,7 @@ func (a *attempt) decide(ops []op.Op) (out []op.Outcome, at op.Timestamp, err er
 	case !parallel:
 		return out, out[0].TS, nil
 	}
-	decision := txn.Decision(a.id, records)
+	decision := participant.Decision(a.id, records)
 	if decision.At == 0 {
 		return out, 0, ErrConflict
 	}

@@ -9,7 +9,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // A transaction may be larger than a log entry. The driver sends its prewrites, validations
@@ -30,7 +30,7 @@ const (
 
 	// A chunk fits into a log entry together with a record, and a record can list the names of a chunk.
 	_ = uint64(router.EntryBytesMax - writesChunkBytes - namesChunkBytes)
-	_ = uint64(txn.RecordBytesMax - namesChunkBytes)
+	_ = uint64(participant.RecordBytesMax - namesChunkBytes)
 )
 
 // nameWeight is an upper bound of the size of a name in an operation or a record.

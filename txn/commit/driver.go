@@ -1,5 +1,5 @@
-// Package commit is the coordinator's side of the commit protocol with intents. Package txn is the partitions'
-// side, and tests/model has models of both.
+// Package commit is the coordinator's side of the commit protocol with intents. Package participant is the
+// partitions' side, and tests/model has models of both.
 //
 // A transaction arrives as Known operations, which each partition applies to its current state, or as the
 // Buffered writes of a function that has run on a snapshot. Every attempt to commit either has the same phases:
@@ -11,8 +11,8 @@
 // The commit point is one of:
 //
 //   - All parts at once, each with an op.Part. This is a parallel commit. Each part writes a record and
-//     proposes a timestamp of its log entry, and the highest is the commit timestamp C (txn.Decision). C is
-//     therefore unique, above every read that a partition served without the intents, and allocated
+//     proposes a timestamp of its log entry, and the highest is the commit timestamp C (participant.Decision).
+//     C is therefore unique, above every read that a partition served without the intents, and allocated
 //     between the request and the reply.
 //   - The primary's part as an op.CommitMulti, which writes no intents. C is the timestamp of its entry.
 //   - An op.CommitRecord of the pending record, with a C that was allocated after all intents.

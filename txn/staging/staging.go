@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // ErrRejected reports that a partition has not served a request for a record. The caller may try again.
@@ -66,7 +66,7 @@ func Recover(ctx context.Context, r RecordAccess, id op.TxnID, primary *op.TxnSt
 		return nil, err
 	}
 	applied := slices.DeleteFunc(append([]*op.TxnState{primary}, others...), func(p *op.TxnState) bool { return p == nil })
-	var o op.Op = txn.Decision(id, applied)
+	var o op.Op = participant.Decision(id, applied)
 	if len(applied) < len(primary.Anchors) && now <= primary.Deadline {
 		// The part may still come. Or the coordinator has deleted its record, which the primary's shows.
 		o = &op.TxnRead{Txn: id, Primary: primary.Anchors[0]}

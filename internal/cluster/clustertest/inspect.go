@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/state/fsm"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // Inspection is the result of a consistency check. Problems lists the inconsistencies found.
@@ -72,8 +72,8 @@ func (i *inspector) records() error {
 		if err != nil {
 			return err
 		}
-		state, err := txn.Decode(value)
-		if err == nil && txn.Retained(primary, &state) {
+		state, err := participant.Decode(value)
+		if err == nil && participant.Retained(primary, &state) {
 			i.found.Retained++
 			return nil
 		}

@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // Transaction is an abandoned transaction.
@@ -114,7 +114,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 		if err != nil {
 			return false, err
 		}
-		state, err := txn.Decode(bytes.Clone(value))
+		state, err := participant.Decode(bytes.Clone(value))
 		if err != nil {
 			return false, err
 		}
@@ -122,7 +122,7 @@ func (c *Collector) abandonedRecords(r mvcc.Reader, now op.Timestamp) (found []T
 		if state.Deadline == 0 {
 			until = id.Add(txnLifetimeMax.Milliseconds())
 		}
-		if !txn.Retained(primary, &state) && now > until && c.leadsKey(primary) {
+		if !participant.Retained(primary, &state) && now > until && c.leadsKey(primary) {
 			found = append(found, Transaction{ID: id, Primary: primary.Clone(), State: state})
 		}
 		return true, nil

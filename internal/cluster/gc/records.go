@@ -6,7 +6,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // MinRecordRetention is the shortest time for which any node keeps the record of an interactive
@@ -54,8 +54,8 @@ func (c *Collector) findOldRecords(before op.Timestamp) (primaries []op.Name, er
 		if err != nil || primary.Space != op.SpaceTxn {
 			return storage.Visit{}, err
 		}
-		state, err := txn.Decode(value)
-		if err != nil || id < before && !txn.Retained(primary, &state) {
+		state, err := participant.Decode(value)
+		if err != nil || id < before && !participant.Retained(primary, &state) {
 			return storage.Visit{}, err // The transaction has not finished yet.
 		}
 		if id < before && c.leadsKey(primary) {

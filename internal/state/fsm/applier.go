@@ -16,7 +16,7 @@ import (
 	"kahuna/locks"
 	"kahuna/mvcc"
 	"kahuna/sequencer"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // applier executes log entries against a storage batch. It holds the state that only the apply
@@ -242,17 +242,17 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 	case *op.PrewriteSince:
 		return a.prewrite(w, &o.Prewrite, o.Snapshot, ts)
 	case *op.CommitRecord:
-		return txn.CommitRecord(w, ts, o)
+		return participant.CommitRecord(w, ts, o)
 	case *op.DecideTxn:
-		return txn.Decide(w, o)
+		return participant.Decide(w, o)
 	case *op.PushTxn:
-		return txn.Push(w, ts, o)
+		return participant.Push(w, ts, o)
 	case *op.Resolve:
-		return txn.Resolve(w, o)
+		return participant.Resolve(w, o)
 	case *op.DeleteRecord:
-		return txn.DeleteRecord(b, o)
+		return participant.DeleteRecord(b, o)
 	case *op.DeleteOldRecords:
-		return txn.DeleteOldRecords(w, o)
+		return participant.DeleteOldRecords(w, o)
 	case *op.DeleteRange:
 		return a.deleteRange(w, o, ts)
 	case *op.BeginFlush:
@@ -325,7 +325,7 @@ func (a *applier) prewrite(w mvcc.Writer, o *op.Prewrite, snapshot, ts op.Timest
 	if err := a.startPrewrittenLeases(o, ts); err != nil {
 		return op.Result{}, err
 	}
-	res, err := txn.Prewrite(w, ts, o, snapshot)
+	res, err := participant.Prewrite(w, ts, o, snapshot)
 	if res.Status == op.Conflict && a.next.Version < op.V7 { // The deduplication table stores the result.
 		res.SetContention(op.Contention{})
 	}

@@ -5,7 +5,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // multi runs operations atomically. Each written key gets one new version, at the last of their
@@ -30,7 +30,7 @@ func (a *applier) prepare(b *entryBatch, o *op.Prepare, ts op.Timestamp) (op.Res
 		res.Txn = &op.TxnState{Status: op.TxnPending, Names: a.work.Names()}
 		return putIntents(b.writer)
 	}
-	part := txn.Part{Part: *o.Part, Txn: o.Txn, Primary: o.Primary, Anchor: o.Target(),
+	part := participant.Part{Part: *o.Part, Txn: o.Txn, Primary: o.Primary, Anchor: o.Target(),
 		At: ts + op.Timestamp(op.Timestamps(o)) - 1, Names: a.work.Names()}
 	part.Expiry = op.EarlierExpiry(part.Expiry, res.ExpireAt)
 	return part.Apply(b.writer, putIntents)
@@ -44,14 +44,14 @@ func (a *applier) commitMulti(b *entryBatch, o *op.CommitMulti, ts op.Timestamp)
 		return res, err
 	}
 	res.TS = ts + op.Timestamp(op.Timestamps(o)) - 1
-	why, err := txn.CheckCommit(w, res.TS, o, a.work.Bytes())
+	why, err := participant.CheckCommit(w, res.TS, o, a.work.Bytes())
 	if err != nil || why != op.OK {
 		return op.Result{Status: why}, err
 	}
 	if err := a.work.Flush(w); err != nil {
 		return op.Result{}, err
 	}
-	txn.Commit(w.Batch, res.TS, o)
+	participant.Commit(w.Batch, res.TS, o)
 	return res, nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"kahuna/internal/op"
 	"kahuna/internal/state/leases"
 	"kahuna/mvcc"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // Read runs a read-only operation at a timestamp, or on the current state for mvcc.Latest. The
@@ -95,7 +95,7 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 	case *op.LockQueue:
 		return op.Result{}, nil // The leader adds the waiters.
 	case *op.TxnRead:
-		state, found, err := txn.Load(r, o.Primary, o.Txn)
+		state, found, err := participant.Load(r, o.Primary, o.Txn)
 		return op.Result{Found: found, Txn: &state}, err
 	case *op.LeaseNames:
 		return leases.Names(v, o)
@@ -126,9 +126,9 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 	case *op.ExportVersions:
 		return exportVersions(v, o)
 	case *op.ValidateReads:
-		return txn.ValidateReads(r, o, o.Txn)
+		return participant.ValidateReads(r, o, o.Txn)
 	case *op.ValidateReadsSince:
-		return txn.ValidateReads(r, &o.ValidateReads, o.Snapshot)
+		return participant.ValidateReads(r, &o.ValidateReads, o.Snapshot)
 	case *op.MetaGet:
 		return metaGet(r, o)
 	case *op.MetaList:

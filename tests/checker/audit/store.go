@@ -19,7 +19,7 @@ import (
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // Store is the content of one node's store.
@@ -267,12 +267,12 @@ func (s *Store) leftRecord(key, value []byte, keptMilli int64) string {
 	if err != nil {
 		return err.Error()
 	}
-	state, err := txn.Decode(value)
+	state, err := participant.Decode(value)
 	limit := int64(0)
 	switch {
 	case err != nil:
 		return err.Error()
-	case txn.Retained(home, &state):
+	case participant.Retained(home, &state):
 		limit = keptMilli
 	case state.Status == op.TxnAborted && state.Deadline == 0:
 		limit = lateMilli

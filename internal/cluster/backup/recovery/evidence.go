@@ -10,7 +10,7 @@ import (
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/raftgroup"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // transaction is what the chosen replicas know about a transaction that used intents.
@@ -51,7 +51,7 @@ func (t *transaction) decideParallel(id op.TxnID) {
 		return
 	}
 	if t.staging != nil && t.committed == 0 && !t.rolledBack {
-		t.committed = txn.Decision(id, parts).At
+		t.committed = participant.Decision(id, parts).At
 		// The client may have been told of the commit. But the coordinator may also have aborted the
 		// transaction, so an intent that is gone may have been removed.
 		t.rolledBack = len(t.intents) < len(t.names)
@@ -119,7 +119,7 @@ func (ev *evidence) addRecords(r mvcc.Reader, rg *keyRange) error {
 		if err != nil {
 			return false, err
 		}
-		state, err := txn.Decode(value)
+		state, err := participant.Decode(value)
 		if err == nil {
 			ev.addRecord(id, primary, &state)
 		}

@@ -1,4 +1,4 @@
-package txn
+package participant
 
 import (
 	"kahuna/internal/base/invariants"

@@ -1,4 +1,4 @@
-package txn
+package participant
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package txn_test
+package participant_test
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
 	"kahuna/mvcc/viewtest"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 func TestScripts(t *testing.T) {
@@ -66,15 +66,15 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 	id := timeOf(a.Word())
 	switch command {
 	case "prewrite":
-		return txn.Prewrite(w, p.now, prewrite(id, a), id)
+		return participant.Prewrite(w, p.now, prewrite(id, a), id)
 	case "check":
-		return txn.ValidateReads(w.Batch, check(id, a), id)
+		return participant.ValidateReads(w.Batch, check(id, a), id)
 	case "decide":
-		return txn.CommitRecord(w, p.now, &op.CommitRecord{Txn: id, Primary: home, At: timeOf(a.Word())})
+		return participant.CommitRecord(w, p.now, &op.CommitRecord{Txn: id, Primary: home, At: timeOf(a.Word())})
 	case "push":
-		return txn.Push(w, p.now, &op.PushTxn{Txn: id, Primary: home, Abort: a.Is("abort")})
+		return participant.Push(w, p.now, &op.PushTxn{Txn: id, Primary: home, Abort: a.Is("abort")})
 	case "forget":
-		return txn.DeleteRecord(w.Batch, &op.DeleteRecord{Txn: id, Primary: home})
+		return participant.DeleteRecord(w.Batch, &op.DeleteRecord{Txn: id, Primary: home})
 	case "resolve":
 		o := &op.Resolve{Txn: id}
 		if at := a.Word(); at != "aborted" {
@@ -83,7 +83,7 @@ func (p *player) apply(w mvcc.Writer, command string, a *viewtest.Args) (op.Resu
 		for _, name := range rest(a) {
 			o.Names = append(o.Names, op.Key([]byte(name)))
 		}
-		return txn.Resolve(w, o)
+		return participant.Resolve(w, o)
 	}
 	panic("no command " + command)
 }

@@ -1,4 +1,4 @@
-package txn_test
+package participant_test
 
 import (
 	"bytes"
@@ -12,7 +12,7 @@ import (
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 	"kahuna/mvcc/storetest"
-	"kahuna/txn"
+	"kahuna/txn/participant"
 )
 
 // TestInterleavedTransactions interleaves the steps of transactions at random, with duplicated and
@@ -164,7 +164,7 @@ func (w *world) push(x *transaction) {
 		return
 	}
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) {
-		return txn.Push(wr, w.now, &op.PushTxn{Txn: x.start, Primary: x.home(), Abort: w.r.IntN(8) == 0})
+		return participant.Push(wr, w.now, &op.PushTxn{Txn: x.start, Primary: x.home(), Abort: w.r.IntN(8) == 0})
 	})
 	if res.Txn.Status != op.TxnPending {
 		w.resolve(x, res.Txn.Status == op.TxnCommitted, res.Txn.At)
@@ -181,7 +181,7 @@ func (w *world) resolve(x *transaction, committed bool, at op.Timestamp) {
 		}
 	}
 	w.entry(func(wr mvcc.Writer) (op.Result, error) {
-		return txn.Resolve(wr, &op.Resolve{Txn: x.start, Names: names, Committed: committed, At: at})
+		return participant.Resolve(wr, &op.Resolve{Txn: x.start, Names: names, Committed: committed, At: at})
 	})
 }
 
@@ -209,7 +209,7 @@ func (w *world) prewrite(x *transaction) {
 	if o.AtPrimary = order == 0; o.AtPrimary {
 		o.Deadline, o.Names = x.deadline, []op.Name{x.home()}
 	}
-	res := w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.Prewrite(wr, w.now, o, o.Txn) })
+	res := w.entry(func(wr mvcc.Writer) (op.Result, error) { return participant.Prewrite(wr, w.now, o, o.Txn) })
 	switch {
 	case res.Done && (o.AtPrimary || w.r.IntN(4) > 0): // sometimes it is sent again
 		x.stage++
@@ -223,7 +223,7 @@ func (w *world) check(x *transaction) bool {
 	for name, at := range x.reads {
 		o.Reads = append(o.Reads, op.ReadVersion{Name: op.Key([]byte(name)), TS: at})
 	}
-	return w.entry(func(wr mvcc.Writer) (op.Result, error) { return txn.ValidateReads(wr.Batch, o, o.Txn) }).Done
+	return w.entry(func(wr mvcc.Writer) (op.Result, error) { return participant.ValidateReads(wr.Batch, o, o.Txn) }).Done
 }
 
 func (w *world) end(x *transaction) {
@@ -234,7 +234,7 @@ func (w *world) end(x *transaction) {
 func (w *world) decide(x *transaction) {
 	x.over = true
 	res := w.entry(func(wr mvcc.Writer) (op.Result, error) {
-		return txn.CommitRecord(wr, w.now, &op.CommitRecord{Txn: x.start, Primary: x.home(), At: x.at})
+		return participant.CommitRecord(wr, w.now, &op.CommitRecord{Txn: x.start, Primary: x.home(), At: x.at})
 	})
 	if !res.Done {
 		w.lost++
