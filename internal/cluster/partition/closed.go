@@ -18,7 +18,7 @@ import (
 // max read timestamp, waits for entries in flight and then confirms its leadership, so any later
 // leader starts above it. A read that meets an intent which might commit at or below the timestamp
 // goes to the leader instead. Staleness is measured on this node's monotonic clock, from before the
-// request to the leader.
+// timestamp was allocated.
 //
 // An ordered scan uses the same mechanism, but has the leaders close its own timestamp. It is therefore never stale.
 
@@ -44,8 +44,8 @@ func (r *Replica) CloseAt(ctx context.Context, by Confirmer, at op.Timestamp) (i
 	return r.machine.Applied(), nil
 }
 
-// AdvanceClosed waits until the replica has applied index, and then records the closed timestamp
-// that the leader returned for a request sent at asOf. It fails if ctx ends first.
+// AdvanceClosed waits until the replica has applied index, and then records a timestamp that the
+// leader has closed, and that was allocated after asOf. It fails if ctx ends first.
 func (r *Replica) AdvanceClosed(ctx context.Context, at op.Timestamp, index uint64, asOf time.Duration) error {
 	if r.machine.Applied() < index {
 		if err := r.group.WaitApplied(ctx, index); err != nil {

@@ -140,6 +140,25 @@ func TestOnlyAConfirmedLeaderClosesATimestamp(t *testing.T) {
 	})
 }
 
+// A node that leads only one partition of a request closes the timestamp in that one, and in no other.
+func TestRefusedPartitionDoesNotFailTheOthers(t *testing.T) {
+	withDefaultTiming(t, 2, nil, func(t *testing.T, c *clustertest.Cluster) {
+		leader := c.AwaitLeader(2)
+		follower := c.Nodes[(leader+1)%3]
+		if c.AwaitLeader(1) == leader {
+			if err := c.Nodes[leader].Replica(1).Group().TransferLeadership(t.Context(), follower.Stats().NodeID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		at := clustertest.Now(t, follower)
+		refused, led := follower.Replica(1), follower.Replica(2)
+		err := follower.Router().CloseAtLeader(t.Context(), c.Nodes[leader].Stats().NodeID, at, refused, led)
+		if err == nil || refused.HasClosed(at) || !led.HasClosed(at) {
+			t.Errorf("error %v; closed in the refused partition: %t, in the other: %t", err, refused.HasClosed(at), led.HasClosed(at))
+		}
+	})
+}
+
 // lagging is a network that can keep Raft's messages from one node, and delay a closed timestamp.
 type lagging struct {
 	raftgroup.Network
@@ -153,7 +172,7 @@ func (l lagging) Call(ctx context.Context, addr string, request []byte) ([]byte,
 		return nil, raftgroup.ErrUnreachable
 	}
 	response, err := l.Network.Call(ctx, addr, request)
-	if kind == rpc.CloseTimestamp {
+	if kind == rpc.CloseAt {
 		if f := l.onClose.Swap(nil); f != nil {
 			(*f)()
 		}

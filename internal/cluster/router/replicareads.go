@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,12 +10,8 @@ import (
 	"kahuna/internal/state/fsm"
 )
 
-const (
-	// refreshDivisor sets when a closed timestamp is renewed: after this fraction of MaxStaleness.
-	refreshDivisor = 4
-	// closeMax limits the partitions in one rpc.CloseTimestamp request.
-	closeMax = 1024
-)
+// refreshDivisor sets when a closed timestamp is renewed: after this fraction of MaxStaleness.
+const refreshDivisor = 4
 
 // ReplicaSession tracks what one connection has seen, so that a replica read never returns an older
 // state than an earlier reply. The zero value has seen nothing. It is not safe for concurrent use.
@@ -63,7 +58,7 @@ func (s *ReplicaSession) saw(id uint32, now time.Duration) {
 }
 
 // ReplicaReader serves the reads of READONLY connections from local follower replicas. While a
-// replica is being read, the reader keeps requesting closed timestamps for it from the leader (see
+// replica is being read, the reader keeps asking the closer for a fresh closed timestamp (see
 // partition.Replica.ReadClosed). Idle replicas cost nothing. A read goes to the leader if the
 // replica is too far behind or an intent blocks it.
 type ReplicaReader struct {
@@ -71,10 +66,6 @@ type ReplicaReader struct {
 	maxStaleness time.Duration
 	served       atomic.Uint64 // Operations that local replicas served.
 	forwarded    atomic.Uint64 // Operations that went to leaders.
-
-	mu         sync.Mutex
-	wanted     map[uint32]bool
-	refreshing bool
 }
 
 // ReadReplicas runs operations for a session that accepts bounded staleness. Local replicas serve
@@ -113,7 +104,7 @@ func (c *ReplicaReader) sawCurrent(s *ReplicaSession, ops []op.Op) {
 		s.saw(id, now)
 		if r := c.r.replica(id); r != nil && !r.Leads() && op.Is(o, op.ReplicaRead) {
 			// The session can use only timestamps that are closed from now on.
-			c.refresh(id)
+			c.r.closer.refresh(id)
 		}
 	}
 }
@@ -172,77 +163,9 @@ func (c *ReplicaReader) read(s *ReplicaSession, id uint32, ops []op.Op) ([]op.Re
 	now := c.r.mono()
 	asOf, known := r.ClosedAsOf()
 	if known && now-asOf > c.maxStaleness/refreshDivisor {
-		c.refresh(id)
+		c.r.closer.refresh(id)
 	}
 	return r.ReadClosed(max(s.since(id), now-c.maxStaleness), ops)
-}
-
-// refresh requests a closed timestamp for a partition in the background. One round of requests is
-// in flight at a time, and partitions that are added meanwhile go into the next.
-func (c *ReplicaReader) refresh(id uint32) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.wanted == nil {
-		c.wanted = map[uint32]bool{}
-	}
-	c.wanted[id] = true
-	if !c.refreshing && c.r.ctx.Err() == nil {
-		c.refreshing = true
-		c.r.running.Go(c.run)
-	}
-}
-
-func (c *ReplicaReader) run() {
-	for {
-		c.mu.Lock()
-		wanted := c.wanted
-		c.wanted = nil
-		c.refreshing = len(wanted) > 0 && c.r.ctx.Err() == nil
-		more := c.refreshing
-		c.mu.Unlock()
-		if !more {
-			return
-		}
-		c.round(wanted)
-	}
-}
-
-// round requests closed timestamps from the partitions' leaders concurrently.
-func (c *ReplicaReader) round(wanted map[uint32]bool) {
-	ctx, cancel := context.WithTimeout(c.r.ctx, c.r.AttemptTimeout())
-	defer cancel()
-	byNode := map[string][]uint32{}
-	for id := range wanted {
-		if node := c.r.RemoteLeader(id); node != "" && len(byNode[node]) < closeMax {
-			byNode[node] = append(byNode[node], id)
-		}
-	}
-	var wg sync.WaitGroup
-	for node, ids := range byNode {
-		wg.Go(func() { c.requestClosed(ctx, node, ids) })
-	}
-	wg.Wait()
-}
-
-func (c *ReplicaReader) requestClosed(ctx context.Context, node string, ids []uint32) {
-	asOf := c.r.mono()
-	resp, err := closeMethod.Call(ctx, c.r.endpoint, node, closeRequest{ids})
-	if err != nil || len(resp.indexes) != len(ids) {
-		return
-	}
-	var waiting sync.WaitGroup
-	defer waiting.Wait()
-	for i, id := range ids {
-		index := resp.indexes[i]
-		r := c.r.replica(id)
-		if index == 0 || r == nil {
-			continue
-		}
-		waiting.Go(func() {
-			// If the replica is too far behind, reads go to the leader.
-			_ = r.AdvanceClosed(ctx, resp.at, index-1, asOf)
-		})
-	}
 }
 
 // Staleness returns the maximum age of the state that a replica read returns.

@@ -76,7 +76,7 @@ type Router struct {
 	facts      guard.Facts
 	timers     timerPool
 	reads      ReplicaReader
-	closer     closer
+	closer     *closer
 	leaders    *LeaderMonitor
 	oversized  atomic.Pointer[OversizedFunc]
 }
@@ -96,7 +96,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 		pace:       pace.Meter{OwnSync: deps.OwnSync},
 	}
 	r.reads = ReplicaReader{r: r, maxStaleness: cfg.MaxStaleness}
-	r.closer.r = r
+	r.closer = newCloser(r)
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
 	r.senders = workerpool.New(ctx, (*windowSlot).run)
 	server{r}.register()
