@@ -8,13 +8,12 @@ import (
 	"kahuna/internal/net/rpc"
 )
 
-// handleLeaders shows that this node responds. Its list is empty, because no supported release reads
-// it. The response keeps its type, which the previous release decodes.
-func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (ids leadersResponse, err error) {
+// handleLeaders shows that this node responds.
+func (m *Manager) handleLeaders(_ context.Context, req leadersRequest) (rpc.Empty, error) {
 	if req.transferee && m.stopping.Load() {
-		return ids, rpc.Refuse(partition.ErrStopped)
+		return rpc.Empty{}, rpc.Refuse(partition.ErrStopped)
 	}
-	return ids, nil
+	return rpc.Empty{}, nil
 }
 
 // transfereeTimeout is how long AcceptsLeadership waits for a response.

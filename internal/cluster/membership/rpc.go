@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
@@ -11,7 +10,7 @@ var (
 	// Late copy: it changes nothing unless the node confirms that it still has that description (see confirm).
 	joinRPC = rpc.NewJSONMethod[joinRequest, joinResponse](rpc.Join)
 	// Late copy: it only reads.
-	leadersRPC = rpc.NewMethod[leadersRequest, leadersResponse](rpc.Leaders)
+	leadersRPC = rpc.NewMethod[leadersRequest, rpc.Empty](rpc.Leaders)
 	// Late copy: it is a hint that makes an empty node probe the sender for proberTTL, which can only delay a
 	// bootstrap.
 	probeRPC = rpc.NewJSONMethod[probeRequest, probeResponse](rpc.BootstrapProbe)
@@ -53,11 +52,8 @@ type joinRequest struct {
 // joinResponse holds the encoded cluster state that includes the node.
 type joinResponse = rpc.Raw
 
-// leadersRequest asks which partitions a node leads. If transferee is set, a node that is shutting
+// leadersRequest asks whether a node responds. If transferee is set, a node that is shutting
 // down refuses the request.
 type leadersRequest struct {
 	transferee bool `codec:"omitempty"`
 }
-
-// leadersResponse lists partition IDs.
-type leadersResponse = codec.Sequence[uint32]

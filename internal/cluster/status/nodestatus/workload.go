@@ -14,12 +14,7 @@ import (
 )
 
 // Late copy: it only reads.
-var workloadRPC = rpc.NewMethod[workloadRequest, placement.Workload](rpc.NodeWorkload)
-
-// workloadRequest has a field that receivers ignore, because release 1.9.0 sends it.
-type workloadRequest struct {
-	withPressure bool `codec:"omitempty"`
-}
+var workloadRPC = rpc.NewMethod[rpc.Empty, placement.Workload](rpc.NodeWorkload)
 
 // workloadInterval is how often a node measures its utilization, and the meta leader fetches the workloads.
 const workloadInterval = 10 * time.Second
@@ -50,7 +45,7 @@ func (m *Monitor) takeReading() reading {
 	return r
 }
 
-func (m *Monitor) handleWorkload(context.Context, workloadRequest) (placement.Workload, error) {
+func (m *Monitor) handleWorkload(context.Context, rpc.Empty) (placement.Workload, error) {
 	return m.workload(), nil
 }
 
@@ -60,7 +55,7 @@ func (m *Monitor) fetchWorkloads(ctx context.Context) map[string]*placement.Work
 	own := m.workload()
 	all := map[string]*placement.Workload{m.cfg.NodeID: &own}
 	CallEach(ctx, m.Peers(), func(ctx context.Context, node string) bool {
-		w, err := workloadRPC.Call(ctx, m.cfg.Endpoint, node, workloadRequest{withPressure: true})
+		w, err := workloadRPC.Call(ctx, m.cfg.Endpoint, node, rpc.Empty{})
 		if err != nil || slices.ContainsFunc(w.Samples, malformed) {
 			return false
 		}

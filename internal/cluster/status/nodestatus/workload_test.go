@@ -7,8 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/rpc/rpctest"
 	"kahuna/internal/op"
 )
@@ -21,8 +23,13 @@ func TestWorkloadWireFormat(t *testing.T) {
 	rpctest.GoldenUnframed(t, placement.Workload{Pressure: placement.Pressure{
 		Cores: 2, ApplyPct: 3, BacklogPct: 4, Lasted: 5 * time.Millisecond, LimitOpsPerSec: 6, RoutingClients: true,
 	}}, "00 00 00 00 020304050601")
-	rpctest.Golden(t, workloadRequest{}, "")
-	rpctest.GoldenUnframed(t, workloadRequest{withPressure: true}, "01")
+}
+
+// Release 1.9.0 sends a flag in its request.
+func TestWorkloadRequestOfTheLastRelease(t *testing.T) {
+	if _, err := codec.Decode[rpc.Empty]([]byte{1}); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestUtilizationMeter(t *testing.T) {
