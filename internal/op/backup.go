@@ -12,7 +12,7 @@ const (
 func init() {
 	register[Export](Info{Flags: FanOut | Unsampled})
 	register[Import](Info{})
-	register[ExportVersions](Info{Flags: FanOut | Unsampled, MinVersion: V2})
+	register[ExportVersions](Info{Flags: FanOut | Unsampled})
 }
 
 // Export returns the rows of one name space in a range, as of the timestamp of the read. With

@@ -10,10 +10,10 @@ const (
 )
 
 func init() {
-	register[BitField](Info{Flags: InPlace | Substring, MinVersion: V3, Event: "setbit", Class: '$'})
-	register[BitFieldRead](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
-	register[BitCount](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
-	register[BitPos](Info{Flags: PointRead | ReplicaRead | Substring, MinVersion: V3})
+	register[BitField](Info{Flags: InPlace | Substring, Event: "setbit", Class: '$'})
+	register[BitFieldRead](Info{Flags: PointRead | ReplicaRead | Substring})
+	register[BitCount](Info{Flags: PointRead | ReplicaRead | Substring})
+	register[BitPos](Info{Flags: PointRead | ReplicaRead | Substring})
 }
 
 // The operations of this file treat a string as a bitmap. Bit 0 is the most significant bit of the

@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Length](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
-	register[Sample](Info{Flags: Paged | PointRead, MinVersion: V2})
-	register[ScanElements](Info{Flags: Paged | PointRead, MinVersion: V2})
-	register[Store](Info{Flags: Paged, MinVersion: V2})
+	register[Length](Info{Flags: Paged | PointRead | ReplicaRead})
+	register[Sample](Info{Flags: Paged | PointRead})
+	register[ScanElements](Info{Flags: Paged | PointRead})
+	register[Store](Info{Flags: Paged})
 }
 
 // The operations on lists, sets and sorted sets, and those of this file, share these conventions:

@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Effects](Info{MinVersion: V2})
-	register[CancelRequest](Info{Flags: Urgent | Unsampled, MinVersion: V2})
-	register[Reject](Info{Flags: WhenDiskFull | Unsampled, MinVersion: V2})
-	register[KeyLatch](Info{Flags: Unsampled, MinVersion: V2})
+	register[Effects](Info{})
+	register[CancelRequest](Info{Flags: Urgent | Unsampled})
+	register[Reject](Info{Flags: WhenDiskFull | Unsampled})
+	register[KeyLatch](Info{Flags: Unsampled})
 }
 
 // RequestID identifies a command that a node has sent to a partition's leader, in that partition's

@@ -3,7 +3,7 @@ package op
 const KindGuard Kind = 163
 
 func init() {
-	register[Guard](Info{Flags: Urgent | Precondition | Unsampled, MinVersion: V9})
+	register[Guard](Info{Flags: Urgent | Precondition | Unsampled})
 }
 
 // GuardRefused is the status of a Multi with a Guard that the leader could not confirm. Nothing was changed.

@@ -31,9 +31,9 @@ func init() {
 	register[PutRaw](Info{})
 	register[Get](Info{Flags: PointRead | ReplicaRead})
 	register[GetRaw](Info{Flags: PointRead})
-	register[Absent](Info{Flags: Precondition, MinVersion: V3})
+	register[Absent](Info{Flags: Precondition})
 	register[History](Info{Flags: Standalone})
-	register[HistoryBefore](Info{Flags: Standalone, MinVersion: V2})
+	register[HistoryBefore](Info{Flags: Standalone})
 	register[Version](Info{Flags: PointRead | ReplicaRead | Standalone})
 	register[DeleteExpired](Info{Flags: Deletes})
 }
@@ -49,20 +49,9 @@ const (
 	IfRev   Cond = 4 // IFREV: the revision is CondRev, where 0 means that the key does not exist
 	IfOther Cond = 5 // IFNE: the key does not exist, or its value is not CondValue
 	// IfTimestamp is IFTS: the version's timestamp is CondRev, where 0 means that the key does not
-	// exist. It needs cluster version 2.
+	// exist.
 	IfTimestamp Cond = 6
 )
-
-// cond returns the condition of a Set or Delete, and Always for other operations.
-func cond(o Op) Cond {
-	switch o := o.(type) {
-	case *Set:
-		return o.Cond
-	case *Delete:
-		return o.Cond
-	}
-	return Always
-}
 
 // ExpiryMode says how a write changes the expiry time of a key.
 type ExpiryMode byte

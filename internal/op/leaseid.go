@@ -125,16 +125,3 @@ func visitMarkedBool(w *codec.Wire, b *bool, marked bool) bool {
 	}
 	return v&fieldFollows != 0
 }
-
-// usesLease reports whether an operation of cluster version 1 names a lease.
-func usesLease(o Op) bool {
-	switch o := o.(type) {
-	case *Set:
-		return o.Lease != 0
-	case *LockAcquire:
-		return o.Lease != 0
-	case *LockRenew:
-		return o.Lease != 0
-	}
-	return false
-}

@@ -17,19 +17,19 @@ const (
 )
 
 func init() {
-	register[LeaseGrant](Info{MinVersion: V2})
-	register[LeaseRenew](Info{Flags: Urgent, MinVersion: V2})
-	register[LeaseSeal](Info{Flags: Urgent, MinVersion: V2})
-	register[LeaseDelete](Info{Flags: Urgent | Precondition, MinVersion: V2})
-	register[LeaseGet](Info{Flags: PointRead, MinVersion: V2})
-	register[LeaseAttach](Info{Flags: Precondition, MinVersion: V2})
-	register[LeaseDetach](Info{Flags: Urgent, MinVersion: V2})
-	register[LeaseNames](Info{Flags: Standalone, MinVersion: V2})
-	register[LeaseRelease](Info{Flags: Urgent, MinVersion: V2})
-	register[LeaseAttached](Info{Flags: PointRead, MinVersion: V2})
-	register[LeaseUnattached](Info{Flags: Deletes | Precondition, MinVersion: V2})
-	register[LockHeld](Info{Flags: Deletes | Precondition, MinVersion: V2})
-	register[LeaseHeld](Info{Flags: Urgent | Precondition, MinVersion: V6})
+	register[LeaseGrant](Info{})
+	register[LeaseRenew](Info{Flags: Urgent})
+	register[LeaseSeal](Info{Flags: Urgent})
+	register[LeaseDelete](Info{Flags: Urgent | Precondition})
+	register[LeaseGet](Info{Flags: PointRead})
+	register[LeaseAttach](Info{Flags: Precondition})
+	register[LeaseDetach](Info{Flags: Urgent})
+	register[LeaseNames](Info{Flags: Standalone})
+	register[LeaseRelease](Info{Flags: Urgent})
+	register[LeaseAttached](Info{Flags: PointRead})
+	register[LeaseUnattached](Info{Flags: Deletes | Precondition})
+	register[LockHeld](Info{Flags: Deletes | Precondition})
+	register[LeaseHeld](Info{Flags: Urgent | Precondition})
 }
 
 // Caller is the user on whose behalf a lease operation runs. Unless Admin is set, the status is

@@ -12,14 +12,14 @@ const (
 )
 
 func init() {
-	register[ListPush](Info{Flags: Paged, MinVersion: V2, Event: "rpush", Class: 'l'})
-	register[ListPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "rpop", Class: 'l'})
-	register[ListSet](Info{Flags: Paged, MinVersion: V2, Event: "lset", Class: 'l'})
-	register[ListInsert](Info{Flags: Paged, MinVersion: V2, Event: "linsert", Class: 'l'})
-	register[ListRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "lrem", Class: 'l'})
-	register[ListTrim](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "ltrim", Class: 'l'})
-	register[ListRange](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V2})
-	register[ListFind](Info{Flags: Paged, MinVersion: V2})
+	register[ListPush](Info{Flags: Paged, Event: "rpush", Class: 'l'})
+	register[ListPop](Info{Flags: Paged | Deletes, Event: "rpop", Class: 'l'})
+	register[ListSet](Info{Flags: Paged, Event: "lset", Class: 'l'})
+	register[ListInsert](Info{Flags: Paged, Event: "linsert", Class: 'l'})
+	register[ListRemove](Info{Flags: Paged | Deletes, Event: "lrem", Class: 'l'})
+	register[ListTrim](Info{Flags: Paged | Deletes, Event: "ltrim", Class: 'l'})
+	register[ListRange](Info{Flags: Paged | PointRead | ReplicaRead})
+	register[ListFind](Info{Flags: Paged})
 }
 
 // A negative list index counts from the tail. See collections.go for the results.

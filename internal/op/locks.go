@@ -26,8 +26,8 @@ func init() {
 	register[LockBreak](Info{Flags: Deletes})
 	register[LockExpire](Info{Flags: Deletes})
 	register[LockInfo](Info{Flags: PointRead})
-	register[LockInfoAt](Info{MinVersion: V2})
-	register[LockImport](Info{MinVersion: V2})
+	register[LockInfoAt](Info{})
+	register[LockImport](Info{})
 }
 
 // LockAcquire tries to acquire a lock. Result: Done and Token. Done is false if

@@ -6,8 +6,8 @@ const (
 )
 
 func init() {
-	register[LockQueue](Info{Flags: Standalone | Unsampled, MinVersion: V2})
-	register[LockHistory](Info{Flags: Standalone | Unsampled, MinVersion: V2})
+	register[LockQueue](Info{Flags: Standalone | Unsampled})
+	register[LockHistory](Info{Flags: Standalone | Unsampled})
 }
 
 // LockQueue lists the first Limit waiters of a lock, which only the leader knows. Result: Sub has

@@ -102,7 +102,7 @@ type Info struct {
 	// Name is that of the type. It identifies the kind in messages and golden files.
 	Name  string
 	Flags Flags
-	// MinVersion is the cluster version that introduced the kind.
+	// MinVersion is the cluster version that introduced the kind, or zero if the kind exists at Oldest.
 	MinVersion ClusterVersion
 	// Event is the keyspace notification for a key that the operation writes, and Class is its
 	// letter in notify-keyspace-events. If Event is empty, the type of the value selects the event.

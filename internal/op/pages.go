@@ -8,10 +8,10 @@ const (
 )
 
 func init() {
-	register[Dump](Info{Flags: Paged, MinVersion: V2})
-	register[Restore](Info{Flags: Paged, MinVersion: V2})
-	register[SweepPages](Info{Flags: Deletes | Unsampled, MinVersion: V2})
-	register[StagePages](Info{Flags: Unsampled, MinVersion: V3})
+	register[Dump](Info{Flags: Paged})
+	register[Restore](Info{Flags: Paged})
+	register[SweepPages](Info{Flags: Deletes | Unsampled})
+	register[StagePages](Info{Flags: Unsampled})
 }
 
 // Dump reads a key of any type in a transaction. Result: Found, ExpireAt, Key, and Value is the input

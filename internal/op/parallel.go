@@ -3,7 +3,7 @@ package op
 const KindDecideTxn Kind = 74
 
 func init() {
-	register[DecideTxn](Info{Flags: WhenDiskFull | Cleanup, MinVersion: V3})
+	register[DecideTxn](Info{Flags: WhenDiskFull | Cleanup})
 }
 
 // Part makes a Prepare or Prewrite one part of a parallel commit. Together with its intents, the

@@ -24,7 +24,7 @@ func init() {
 	register[Freeze](Info{Flags: Admin | WhenFrozen})
 	register[Unfreeze](Info{Flags: Admin | WhenFrozen})
 	register[Merge](Info{Flags: Admin})
-	register[Checksum](Info{Flags: Admin | WhenDiskFull | Unsampled, MinVersion: V2})
+	register[Checksum](Info{Flags: Admin | WhenDiskFull | Unsampled})
 }
 
 // SafePoint raises the partition's safe point to At, a past timestamp that the meta group has

@@ -9,7 +9,7 @@ const (
 
 func init() {
 	register[PessimisticLock](Info{Flags: Unsampled})
-	register[WriterTurn](Info{Flags: Unsampled, MinVersion: V7})
+	register[WriterTurn](Info{Flags: Unsampled})
 }
 
 // PessimisticAction selects what a PessimisticLock does.

@@ -5,7 +5,7 @@ import "kahuna/internal/base/codec"
 const KindPipeline Kind = 79
 
 func init() {
-	register[Pipeline](Info{Flags: Deletes | Unsampled, MinVersion: V3})
+	register[Pipeline](Info{Flags: Deletes | Unsampled})
 }
 
 // PipelineOpsMax limits the commands of a pipeline that commit together.

@@ -14,12 +14,12 @@ const (
 func init() {
 	register[Scan](Info{Flags: Standalone | FanOut})
 	register[Count](Info{Flags: Standalone | FanOut | Unsampled})
-	register[CountDatabase](Info{Flags: Standalone | FanOut | Unsampled, MinVersion: V2})
+	register[CountDatabase](Info{Flags: Standalone | FanOut | Unsampled})
 	register[DeleteRange](Info{Flags: Deletes | Standalone | Unsampled})
-	register[BeginFlush](Info{Flags: Deletes | Standalone | FanOut | Unsampled, MinVersion: V3})
-	register[EndFlush](Info{Flags: Admin | Deletes, MinVersion: V3})
+	register[BeginFlush](Info{Flags: Deletes | Standalone | FanOut | Unsampled})
+	register[EndFlush](Info{Flags: Admin | Deletes})
 	register[Collect](Info{Flags: Unsampled})
-	register[CollectFrom](Info{Flags: Unsampled, MinVersion: V2})
+	register[CollectFrom](Info{Flags: Unsampled})
 }
 
 // Scan lists the keys in the range [From, To). By default it returns them in slot order. With

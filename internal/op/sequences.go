@@ -13,7 +13,7 @@ func init() {
 	register[SeqCreate](Info{})
 	register[SeqNext](Info{})
 	register[SeqSet](Info{})
-	register[SeqAlter](Info{MinVersion: V4})
+	register[SeqAlter](Info{})
 	register[SeqDelete](Info{Flags: Deletes})
 	register[SeqGet](Info{Flags: PointRead | ReplicaRead})
 }

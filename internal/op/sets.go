@@ -9,11 +9,11 @@ const (
 )
 
 func init() {
-	register[SetAdd](Info{Flags: Paged, MinVersion: V2, Event: "sadd", Class: 's'})
-	register[SetRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "srem", Class: 's'})
-	register[SetPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "spop", Class: 's'})
-	register[SetHas](Info{Flags: Paged | PointRead, MinVersion: V2})
-	register[SetMembers](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[SetAdd](Info{Flags: Paged, Event: "sadd", Class: 's'})
+	register[SetRemove](Info{Flags: Paged | Deletes, Event: "srem", Class: 's'})
+	register[SetPop](Info{Flags: Paged | Deletes, Event: "spop", Class: 's'})
+	register[SetHas](Info{Flags: Paged | PointRead})
+	register[SetMembers](Info{Flags: Paged | PointRead})
 }
 
 // SetAdd adds members to a set. Result: Int is the number of new members.

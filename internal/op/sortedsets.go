@@ -11,13 +11,13 @@ const (
 )
 
 func init() {
-	register[SortedAdd](Info{Flags: Paged, MinVersion: V2, Event: "zadd", Class: 'z'})
-	register[SortedRemove](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zrem", Class: 'z'})
-	register[SortedRemoveRange](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zremrangebyrank", Class: 'z'})
-	register[SortedPop](Info{Flags: Paged | Deletes, MinVersion: V2, Event: "zpopmin", Class: 'z'})
-	register[SortedRange](Info{Flags: Paged | PointRead, MinVersion: V2})
-	register[SortedScores](Info{Flags: Paged | PointRead, MinVersion: V2})
-	register[SortedRank](Info{Flags: Paged | PointRead, MinVersion: V2})
+	register[SortedAdd](Info{Flags: Paged, Event: "zadd", Class: 'z'})
+	register[SortedRemove](Info{Flags: Paged | Deletes, Event: "zrem", Class: 'z'})
+	register[SortedRemoveRange](Info{Flags: Paged | Deletes, Event: "zremrangebyrank", Class: 'z'})
+	register[SortedPop](Info{Flags: Paged | Deletes, Event: "zpopmin", Class: 'z'})
+	register[SortedRange](Info{Flags: Paged | PointRead})
+	register[SortedScores](Info{Flags: Paged | PointRead})
+	register[SortedRank](Info{Flags: Paged | PointRead})
 }
 
 // Scored is a member of a sorted set with its score.

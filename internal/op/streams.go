@@ -10,12 +10,12 @@ const (
 )
 
 func init() {
-	register[StreamAdd](Info{Flags: Paged, MinVersion: V3, Event: "xadd", Class: 't'})
-	register[StreamTrim](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xtrim", Class: 't'})
-	register[StreamDelete](Info{Flags: Paged | Deletes, MinVersion: V3, Event: "xdel", Class: 't'})
-	register[StreamSetID](Info{Flags: Paged, MinVersion: V3, Event: "xsetid", Class: 't'})
-	register[StreamRange](Info{Flags: Paged | PointRead | ReplicaRead, MinVersion: V3})
-	register[StreamInfo](Info{Flags: Paged, MinVersion: V3})
+	register[StreamAdd](Info{Flags: Paged, Event: "xadd", Class: 't'})
+	register[StreamTrim](Info{Flags: Paged | Deletes, Event: "xtrim", Class: 't'})
+	register[StreamDelete](Info{Flags: Paged | Deletes, Event: "xdel", Class: 't'})
+	register[StreamSetID](Info{Flags: Paged, Event: "xsetid", Class: 't'})
+	register[StreamRange](Info{Flags: Paged | PointRead | ReplicaRead})
+	register[StreamInfo](Info{Flags: Paged})
 }
 
 // The operations of this file and of groups.go share these conventions:

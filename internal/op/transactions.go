@@ -30,7 +30,7 @@ func init() {
 	register[CommitRecord](Info{Flags: WhenDiskFull})
 	register[PushTxn](Info{Flags: WhenDiskFull})
 	register[TxnRead](Info{Flags: PointRead})
-	register[FindIntents](Info{Flags: Unsampled, MinVersion: V2})
+	register[FindIntents](Info{Flags: Unsampled})
 	register[Resolve](Info{Flags: WhenDiskFull | Cleanup})
 	register[DeleteRecord](Info{Flags: WhenDiskFull | Cleanup})
 	register[DeleteOldRecords](Info{Flags: Deletes})
@@ -317,7 +317,7 @@ func (o *TxnRead) Target() Name { return o.Primary }
 func (o *TxnRead) size() int    { return headBytes + nameSize(o.Target()) }
 
 // UnlistedIntents returns what the record of a transaction holds instead of its names if these are
-// too many. FindIntents finds the intents of such a transaction. It needs cluster version 2.
+// too many. FindIntents finds the intents of such a transaction.
 func UnlistedIntents() []Name { return []Name{{Space: SpaceTxn, Key: []byte("*")}} }
 
 // Unlisted reports whether the names of a record are UnlistedIntents. No intent is in SpaceTxn.

@@ -62,7 +62,7 @@ func TestRevisionOfTemporaryKey(t *testing.T) {
 	})
 }
 
-// Entries of version 1 are applied by the old rule, and have no IfTimestamp.
+// Entries of version 1 are applied by the old rule.
 func TestRevisionsAtVersion1(t *testing.T) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -76,10 +76,6 @@ func TestRevisionsAtVersion1(t *testing.T) {
 		w.paths()["atomic"](set("k", "1"), del("k"))
 		if rev := w.must(set("k", "2"))[0].Rev; rev != 1 {
 			t.Errorf("revision %d, want 1", rev)
-		}
-		out := n.Router().Do(context.Background(), []op.Op{&op.Set{Key: []byte("k"), Cond: op.IfTimestamp}})
-		if !errors.Is(out[0].Err, op.ErrClusterVersion) {
-			t.Errorf("IfTimestamp: %v", out[0].Err)
 		}
 	})
 }

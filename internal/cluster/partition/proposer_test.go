@@ -176,10 +176,10 @@ func TestPartitionFollowsTheClusterVersion(t *testing.T) {
 	})
 	onReplica(t, &counterClock{}, func(t *testing.T, r *Replica) {
 		r.awaitLead(t)
-		push := &op.ListPush{Key: []byte("l"), Elements: [][]byte{{1}}}
-		r.mustWrite(t, push)
-		if v := r.Version(); v != op.MinVersion(push) {
-			t.Errorf("version %d after an operation of version %d", v, op.MinVersion(push))
+		release := &op.LockRelease{Name: []byte("l"), Owner: []byte("o"), Token: 1}
+		r.mustWrite(t, release)
+		if v := r.Version(); v != op.V4 {
+			t.Errorf("version %s after an operation of version %s", v, op.V4)
 		}
 	})
 }

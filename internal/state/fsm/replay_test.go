@@ -196,11 +196,14 @@ var unloggedKinds = []op.Kind{
 	op.KindKeyLatch, op.KindPessimisticLock, op.KindWriterTurn,
 }
 
+// introduced has the versions of the kinds that need no MinVersion any more, but that older recordings lack.
+var introduced = map[op.Kind]op.ClusterVersion{op.KindGuard: op.V9}
+
 // loggedKinds returns the kinds that a log can contain at a cluster version.
 func loggedKinds(v op.ClusterVersion) (kinds []op.Kind) {
 	for i := range 256 {
 		k := op.Kind(i)
-		exists := k.Info().Name != "" && k.Info().MinVersion <= v
+		exists := k.Info().Name != "" && max(k.Info().MinVersion, introduced[k]) <= v
 		if exists && !slices.Contains(unloggedKinds, k) {
 			kinds = append(kinds, k)
 		}
