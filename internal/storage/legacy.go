@@ -11,6 +11,9 @@ import (
 // computed the slot from the whole name, so lookups now go to another slot, and a scan that seeks by
 // the name's slot would skip keys or never end. The records stay after such a name is deleted,
 // because MVCC GC cannot reach them. All scans therefore omit them, apart from WalkTagged.
+//
+// Deleting the records once, at the start, would not replace that filter. A replica that was behind can
+// write them later, from an old log entry that its leader sends, and would then differ from its peers.
 
 // isLegacy reports whether a storage key belongs to a legacy name. It cannot recognize an entry of
 // the name index whose name is also that of a key in some database.

@@ -11,6 +11,7 @@ import (
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
+	"kahuna/internal/cluster/consistency"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/upgrade"
 	"kahuna/internal/op"
@@ -93,6 +94,57 @@ func TestLegacyNameInTheLogIsFound(t *testing.T) {
 		if want := []string{fmt.Sprintf("sequence %+q", legacyKeys[0])}; err != nil || !slices.Equal(names, want) {
 			t.Errorf("found %q, %v; want %q", names, err, want)
 		}
+	})
+}
+
+// A follower that was behind learns of a deleted legacy name only from its leader's log, after its own start. Its
+// replica must equal those that lack the records, such as the receivers of a snapshot.
+func TestLegacyNameFromTheLeadersLogIsOmitted(t *testing.T) {
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartV1(t, dir, 3, 1)
+		defer c.Close()
+		c.Stop(2)
+		name := op.Key([]byte(legacyKeys[0]))
+		c.Do(0, clustertest.Set(legacyKeys[0], "v"))
+		written := c.Do(0, &op.Version{Name: name})[0].TS
+		c.Do(0, &op.Delete{Key: name.Key})
+		current, old := storage.AppendCurrent(nil, name), storage.AppendHistory(nil, name, written)
+		awaitTombstone := func(store *storage.Store) {
+			c.Wait(func() error {
+				if _, replaced, err := store.Get(old); !replaced {
+					return fmt.Errorf("the deletion has not been applied: %v", err)
+				}
+				return nil
+			})
+		}
+		for _, n := range c.Nodes[:2] {
+			awaitTombstone(n.Store())
+			b := n.Store().NewBatch()
+			b.Delete(current)
+			b.Delete(old)
+			b.Delete(storage.AppendName(nil, name))
+			if err := b.Commit(); err != nil {
+				t.Fatal(err)
+			}
+			b.Discard()
+		}
+		c.Open(2)
+		c.WaitReady(2)
+		awaitTombstone(c.Nodes[2].Store())
+		c.Finalize()
+		c.Wait(func() error {
+			reports, err := c.Nodes[0].Operator().Check(t.Context())
+			for _, r := range reports {
+				if r.Status == consistency.Mismatch || r.Status == consistency.Rebuilding {
+					t.Fatalf("the replicas differ: %+v", r)
+				}
+				if r.Status != consistency.Consistent {
+					return fmt.Errorf("the check is incomplete: %+v", r)
+				}
+			}
+			return err
+		})
 	})
 }
 
