@@ -33,9 +33,9 @@ func TestUpdateWithPrefixesIsRefused(t *testing.T) {
 }
 
 // A poll ends immediately when a first update replaces its session: one that was delayed in the
-// network, or one from a restarted node that reuses the number.
+// network, or one from a restarted node with a higher number.
 func TestFirstUpdateEndsPoll(t *testing.T) {
-	for _, number := range []uint64{1, 2} {
+	for _, number := range []uint64{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newServer(newPrefixIndex(), nil)
 			defer s.sessions.Close()
