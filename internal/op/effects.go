@@ -102,8 +102,7 @@ const (
 	LatchRenew LatchAction = 1
 	// LatchRelease leaves the queues.
 	LatchRelease LatchAction = 2
-	// LatchIdle renews a latch and lets plain writes pass it until the next other action. Release 1.1.0
-	// takes it for LatchRenew.
+	// LatchIdle renews a latch and lets plain writes pass it until the next other action.
 	LatchIdle LatchAction = 3
 )
 

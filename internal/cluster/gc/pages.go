@@ -22,9 +22,6 @@ const (
 // partition. After a failure it leaves the rest to the next round.
 func (c *Collector) sweepPages(ctx context.Context, r *partition.Replica) {
 	state := r.Machine().State()
-	if state.Version < op.V2 {
-		return
-	}
 	from, end := storage.Bounds(storage.KindCurrent, op.SpacePage, state.From, state.To)
 	for from != nil && r.Leads() && !c.deps.Disk.reached(diskFull) {
 		snap := c.deps.Store.Snapshot()

@@ -6,7 +6,7 @@ package partition
 // After the reads, the node must check that its replicas still know no newer terms. Otherwise the results
 // must be discarded. For reads at a timestamp, it may check at any time after that was allocated.
 //
-// The zero value confirms nothing. Nodes exchange it in the order of its fields, from cluster version 3.
+// The zero value confirms nothing. Nodes exchange it in the order of its fields.
 type Confirmer struct {
 	Node  string
 	Terms []KnownTerm

@@ -114,8 +114,7 @@ func pingRequest(node string, paddingBytes int) []byte {
 	return appendRecipient(append([]byte{byte(Ping)}, make([]byte, paddingBytes)...), node)
 }
 
-// handlePing returns the padding, so that a large ping tests both directions. Releases up to 1.5.0 accept the
-// padding and do not return it.
+// handlePing returns the padding, so that a large ping tests both directions.
 //
 // Late copy: a ping changes nothing.
 func handlePing(_ context.Context, padding []byte) ([]byte, error) {

@@ -135,7 +135,7 @@ type Resources struct {
 	// Mappings counts the memory mappings of the store's files, and MappingsMax is the kernel's limit, or 0 if it is unknown.
 	Mappings    int `json:"mappings,omitempty"`
 	MappingsMax int `json:"mappings_max,omitempty"`
-	// Clients counts the client connections, and ClientsMax is their limit. Releases before 1.8.0 report neither.
+	// Clients counts the client connections, and ClientsMax is their limit.
 	Clients    int64 `json:"clients,omitempty"`
 	ClientsMax int64 `json:"clients_max,omitempty"`
 	// CopiedBytes is how much the node has received in copies of replicas since its start.
