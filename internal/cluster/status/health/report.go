@@ -206,7 +206,7 @@ func (r *Report) Degrade(problem string) {
 // Pending describes what must end before an operator stops another node, or returns "". kahuna status --wait waits for it.
 func (r *Report) Pending() string {
 	var reasons []string
-	if !r.CaughtUp && r.Verdict != Healthy { // Release 1.1.0 does not send CaughtUp.
+	if !r.CaughtUp && r.Verdict != Healthy {
 		reasons = append(reasons, string(r.Verdict)+": "+r.Reason)
 	}
 	return strings.Join(append(reasons, r.departures()...), "; ")
