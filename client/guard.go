@@ -38,7 +38,10 @@ const (
 )
 
 // wrote reports whether a command with this result has certainly written.
-func (a access) wrote(r Reply, err error) bool { return a == accessWrite && err == nil && !r.Nil() }
+func (a access) wrote(r Reply, err error) bool {
+	empty := r.Nil() || r.Kind == '*' && len(r.Parts) == 0
+	return a == accessWrite && err == nil && !empty
+}
 
 // accessOf returns the name in a command's first argument, and what the command does with it.
 func accessOf(args []string) (guardedName, access) {
@@ -65,7 +68,9 @@ func accessOf(args []string) (guardedName, access) {
 		if !hasWord(args[2:], "IDEM") {
 			return name, accessWrite
 		}
-	case "MSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY", "HINCRBY", "LPUSH", "RPUSH", "XADD":
+	case "MSET", "SETEX", "PSETEX", "GETSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY",
+		"HSET", "HMSET", "HINCRBY", "HINCRBYFLOAT", "LPUSH", "RPUSH", "LPOP", "RPOP", "LSET", "LMOVE", "RPOPLPUSH",
+		"SPOP", "ZINCRBY", "ZPOPMIN", "ZPOPMAX", "XADD":
 		return name, accessWrite
 	case "KDEL", "DEL":
 		return name, accessDelete

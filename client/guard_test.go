@@ -47,7 +47,7 @@ func ignoreError(h helper) helper {
 // conflicts ends an attempt. The guard must not need the text of the error.
 var conflicts = ignoreError(inside("CONFLICT"))
 
-// serveTransactions makes all commands succeed, apart from those with the word fail or invalid.
+// serveTransactions makes all commands succeed, apart from those with the word fail, empty or invalid.
 func (f *fake) serveTransactions() {
 	f.intercept(func(call string) string {
 		switch {
@@ -55,6 +55,8 @@ func (f *fake) serveTransactions() {
 			return "-CONFLICT\r\n"
 		case strings.Contains(call, " fail"):
 			return "$-1\r\n"
+		case strings.Contains(call, " empty"):
+			return "*0\r\n"
 		case strings.Contains(call, " invalid"):
 			return "-ERR invalid\r\n"
 		case strings.Contains(call, " COUNT "):
@@ -109,10 +111,11 @@ func TestGuardKnowsWhatWritesAName(t *testing.T) {
 		lines           []string
 	}{
 		{true, true, []string{"set k NX", "SET k 1 XX GET", "KSET k 1 IFREV 1", "KSET k 1 IFEQ 0", "MSET k 1", "APPEND k 1", "INCR k",
-			"INCRBY k 1", "INCRBYFLOAT k 1", "DECR k", "DECRBY k 1", "HINCRBY k f 1", "LPUSH k 1", "RPUSH k 1", "XADD k * f 1", "SEQNEXT s"}},
-		{false, true, []string{"KSET k 1 IFEQ fail", "INCRBY k invalid", "DEL k", "KDEL k", "SET k invalid"}},
+			"INCRBY k 1", "INCRBYFLOAT k 1", "DECR k", "DECRBY k 1", "HINCRBY k f 1", "LPUSH k 1", "RPUSH k 1", "XADD k * f 1", "SEQNEXT s",
+			"SETEX k 1 v", "HSET k f 1", "HINCRBYFLOAT k f 1", "LPOP k", "RPOP k", "LMOVE k l LEFT LEFT", "SPOP k", "ZINCRBY k 1 m", "ZPOPMIN k"}},
+		{false, true, []string{"KSET k 1 IFEQ fail", "INCRBY k invalid", "DEL k", "KDEL k", "SET k invalid", "ZPOPMIN k empty"}},
 		{false, false, []string{"SET k 1 nx", "KSET k 1 IFREV 0", "SET k 1 IFEQ 2 GET", "SET k 1 GET IFNE 2", "SEQNEXT s IDEM a",
-			"GET k", "LPOP k", "SET other k", "MSET other 1 k 1", "SEQNEXT k", "INCR s"}},
+			"GET k", "SADD k m", "SET other k", "MSET other 1 k 1", "SEQNEXT k", "INCR s"}},
 	} {
 		for _, line := range c.lines {
 			for name, via := range map[string]func(string) helper{"outside ": outside, "nested ": nested} {

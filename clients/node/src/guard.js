@@ -9,8 +9,11 @@ import { AsyncLocalStorage } from "node:async_hooks";
 /** @typedef {import("./keys.js").Value} Value */
 /** @typedef {import("./pool.js").Pool} Pool */
 
-/** The commands that have written their first argument unless their reply is nil. */
-const WRITES = /^(SET|KSET|MSET|APPEND|INCR|INCRBY|INCRBYFLOAT|DECR|DECRBY|HINCRBY|LPUSH|RPUSH|XADD|SEQNEXT)$/;
+/** The commands that have written their first argument unless their reply is nil or an empty array. */
+const WRITES = new Set([
+  "MSET", "SETEX", "PSETEX", "GETSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY", "HSET", "HMSET", "HINCRBY",
+  "HINCRBYFLOAT", "LPUSH", "RPUSH", "LPOP", "RPOP", "LSET", "LMOVE", "RPOPLPUSH", "SPOP", "ZINCRBY", "ZPOPMIN", "ZPOPMAX", "XADD",
+]);
 /** A deletion bars no name. It is refused for a barred one, because "delete, then set" would otherwise lose the key. */
 const DELETIONS = /^(KDEL|DEL)$/;
 
@@ -31,7 +34,7 @@ function uses([verb, name, ...options]) {
 /** @type {(command: Value[]) => boolean} Reports whether a command is a known write whose repetition would change its name again. */
 function writes([verb, , ...args]) {
   if (verb === "SEQNEXT") return !words(args).includes("IDEM");
-  if (verb !== "SET" && verb !== "KSET") return WRITES.test(String(verb));
+  if (verb !== "SET" && verb !== "KSET") return WRITES.has(String(verb));
   const options = words(args.slice(1));
   const creates = options.some((option, i) => option === "NX" || (option === "IFREV" && options[i + 1] === "0"));
   const hidesFailure = options.includes("GET") && (options.includes("IFEQ") || options.includes("IFNE"));
@@ -100,7 +103,8 @@ export class Guard {
     }
     this.#used.add(name);
     const reply = await send();
-    if (reply !== null && writes(command)) this.#uncommitted.add(name);
+    const empty = reply === null || (Array.isArray(reply) && reply.length === 0);
+    if (!empty && writes(command)) this.#uncommitted.add(name);
     return reply;
   }
 

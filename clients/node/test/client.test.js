@@ -495,6 +495,19 @@ test("a nested transaction counts only if it commits", async () => {
   assert.equal(await client.get(other), null);
 });
 
+test("a pop counts unless it finds nothing", async () => {
+  const { other, stock, contend } = shop();
+  const pop = nested("ZPOPMIN", stock);
+  await operator.del(stock);
+  await contend([pop, () => client.set(stock, 1)], ["EXISTS"]);
+
+  await operator.del(stock);
+  await operator.zadd(stock, 1, "a", 2, "b");
+  const work = async (tx) => [await tx.call("ZCARD", stock), await pop(), await tx.set(other, 1)];
+  await assert.rejects(client.transaction(work), /that write remains/);
+  assert.equal(await operator.zcard(stock), 1);
+});
+
 test("a failed condition bars nothing", async () => {
   const { stock, take, contend } = shop();
   const fail = () => assert.rejects(client.set(stock, 0, { ifRevision: 1n << 40n }), ConditionError);

@@ -459,6 +459,17 @@ class OutsideWrites(unittest.TestCase):
         self.expect_refusal(self.take, lambda: self.client.transaction(write))
         self.assertIsNone(self.client.get(self.other))
 
+    def test_a_pop_counts_unless_it_finds_nothing(self) -> None:
+        self.rival.delete(self.stock)
+        pop = self.nested("ZPOPMIN", self.stock)
+        self.contend(pop, lambda: self.client.set(self.stock, 1), use=("EXISTS",))
+
+        self.rival.delete(self.stock)
+        self.nested("ZADD", self.stock, 1, "a", 2, "b")()
+        with self.assertRaisesRegex(RuntimeError, "that write remains"):
+            self.client.transaction(lambda tx: (tx.call("ZCARD", self.stock), pop(), tx.set(self.other, 1)))
+        self.assertEqual(self.client.transaction(lambda tx: tx.call("ZCARD", self.stock)), 1)
+
     def test_a_failed_condition_bars_nothing(self) -> None:
         def fail() -> None:
             self.assertRaises(kahuna.ConditionError, self.client.set, self.stock, 0, if_revision=1 << 40)

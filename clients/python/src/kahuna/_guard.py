@@ -16,9 +16,10 @@ from typing import Any
 from ._pool import Pool
 from ._request import Arg, decode, encode
 
-# The commands that have written their first argument unless their reply is nil.
-_WRITES = {"SET", "KSET", "MSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR", "DECRBY"}
-_WRITES |= {"HINCRBY", "LPUSH", "RPUSH", "XADD", "SEQNEXT"}
+# The commands that have written their first argument unless their reply is nil or an empty array.
+_WRITES = {"SET", "KSET", "MSET", "SETEX", "PSETEX", "GETSET", "APPEND", "INCR", "INCRBY", "INCRBYFLOAT", "DECR"}
+_WRITES |= {"DECRBY", "HSET", "HMSET", "HINCRBY", "HINCRBYFLOAT", "LPUSH", "RPUSH", "LPOP", "RPOP", "LSET", "LMOVE"}
+_WRITES |= {"RPOPLPUSH", "SPOP", "ZINCRBY", "ZPOPMIN", "ZPOPMAX", "XADD", "SEQNEXT"}
 # A deletion bars no name. It is refused for a barred one, because "delete, then set" would otherwise lose the key.
 _DELETIONS = {"KDEL", "DEL"}
 
@@ -97,7 +98,7 @@ class Guard:
             )
         self._used.add(name)
         reply = await send()
-        if writes and reply is not None:
+        if writes and reply not in (None, []):
             self._uncommitted.add(name)
         return reply
 
