@@ -139,6 +139,7 @@ that breaks before the reply arrives in the same way.
 Other ´ERR´ replies, ´WRONGTYPE´, ´NOPROTO´, ´NOTBUSY´, ´UNBLOCKED´, ´NOGROUP´ and ´BUSYGROUP´ mean
 the same as in Redis, and repeating the command unchanged usually fails again. An error that contains "was collected" refers
 to history that is no longer retained: read a more recent state, or keep history with ´SNAPSHOT HOLD´.
+An error that contains "too large" or a limit in bytes refers to the size of a request, a transaction or a reply, so a smaller request may succeed.
 
 These replies depend on the stored state of a key, lock or sequence:
 

@@ -68,7 +68,7 @@ var StatusText = map[op.Status]string{
 	op.CollectionFull: "ERR collection '{name}' is too large (limit " + strconv.Itoa(collection.BytesMax) +
 		" bytes); remove elements or use several keys",
 	op.ReadLimit: "ERR the command reads too much of collection '{name}' (limit " + strconv.Itoa(collection.ReadBytesMax) +
-		" bytes); it is too large for one command, so read it in parts",
+		" bytes); read it in parts",
 }
 
 type kindStatus struct {

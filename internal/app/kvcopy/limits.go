@@ -3,7 +3,7 @@ package kvcopy
 
 import (
 	"fmt"
-	"strings"
+	"regexp"
 	"time"
 
 	"kahuna/internal/app/remote"
@@ -18,7 +18,10 @@ func begin(c *remote.Conn, options ...string) []string {
 	return append(append([]string{"BEGIN"}, options...), "TIMEOUT", fmt.Sprint(timeout.Milliseconds()))
 }
 
+// sizeError matches the words by which docs/reference/errors.md identifies a refusal for a size.
+var sizeError = regexp.MustCompile(`too large|\(limit \d+ bytes\)`)
+
 // tooLarge reports whether the server has refused a request or its reply for its size, so that a smaller one may succeed.
 func tooLarge(err error) bool {
-	return remote.HasPrefix(err, "ERR") && strings.Contains(err.Error(), "too large")
+	return remote.HasPrefix(err, "ERR") && sizeError.MatchString(err.Error())
 }
