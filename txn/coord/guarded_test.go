@@ -107,6 +107,8 @@ func TestFailedProbeEndsTheJob(t *testing.T) {
 // As in one partition, a changed watch decides the reply, and otherwise the first false precondition.
 func TestFirstFalseConditionDecidesInAnyPlacement(t *testing.T) {
 	scriptedOn(t, []int{4}, func(w *world) {
+		// A failed attempt removes its intents in the background, so the next one can meet them.
+		w.reconfigure(func(o *coord.Options) { o.Retry = coord.DefaultOptions().Retry })
 		failed := func(watches []op.ReadVersion, ops ...op.Op) int {
 			results, done, err := w.c.Atomic(w.t.Context(), ops, watches)
 			if done || err != nil {
