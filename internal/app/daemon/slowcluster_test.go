@@ -327,7 +327,8 @@ func (c *contention) sellBesideAWriter(node int) {
 		c.running.Go(func() {
 			c.as("supplier", node+1, func(u user) {
 				for clock.Pause(selling, 20*time.Millisecond) {
-					u.do("INCR %s", names[0])
+					_, err := u.pool.Do(u.ctx, "INCR", names[0]) // Only a known library waits for the grace.
+					u.ok("INCR", err)
 				}
 			})
 		})
