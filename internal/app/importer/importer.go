@@ -127,7 +127,8 @@ func (p *pass) checkServers(ctx context.Context, seed *source) error {
 	}
 	to := parseInfo(replies...) // It is empty if the user may not run INFO.
 	same := func(field string) bool { return to[field] != "" && to[field] == seed.info[field] }
-	if (same("run_id") || same("cluster_id") || seed.client.Addr() == target.Client.Addr()) && p.o.Source.DB == p.o.Target.DB {
+	sameServer := same("run_id") || same("cluster_id") || seed.client.Addr() == target.Client.Addr()
+	if sameServer && p.o.Source.DB == p.o.Target.DB {
 		return ErrSameServer
 	}
 	if seed.info.denied() && !p.o.OneDatabase {
