@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/base/memory"
+	"kahuna/internal/base/timerslack"
 )
 
 const serverHelp = `NAME:
@@ -111,6 +112,9 @@ func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load fun
 			log.Warn().Int("uid", uid).Msg("root can read and write files that the owner of data-dir cannot; repeat the check as that user, with sudo -u")
 		}
 		return checkSettings(c, cfg)
+	}
+	if err := timerslack.Raise(); err != nil {
+		log.Debug().Err(err).Msg("cannot raise the timer slack, which saves CPU time; that needs Linux and a build with CGO_ENABLED=0")
 	}
 	reloads, stop := reloadOnHangup(load, log.Logger)
 	defer stop()
