@@ -11,13 +11,15 @@ import (
 
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 )
 
 // awaitLock starts a wait through a node and returns the channel for its outcome.
+// awaitLock starts a wait whose first attempt is a call.
 func awaitLock(ctx context.Context, c *clustertest.Cluster, node int, o *op.LockAcquire) <-chan op.Outcome {
 	got := make(chan op.Outcome, 1)
-	c.Nodes[node].Waits().WaitThen(ctx, o, func(out op.Outcome) { got <- out })
+	c.Nodes[node].Waits().AwaitLock(ctx, wait.Lock{Acquire: o, Waited: time.Nanosecond}, func(out op.Outcome) { got <- out })
 	return got
 }
 

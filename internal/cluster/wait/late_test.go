@@ -87,7 +87,7 @@ func TestAnsweredWaitNeverRunsAgain(t *testing.T) {
 						}
 						deliver := recordWaits(t, c, holdBack)
 						ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-						if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, ownerAsks("late")); out.Err != nil || out.Done != granted {
+						if out := <-awaitLock(ctx, c, (at+1)%3, ownerAsks("late")); out.Err != nil || out.Done != granted {
 							t.Fatalf("the wait ended with %v, granted %v", out.Err, out.Done)
 						}
 						cancel()

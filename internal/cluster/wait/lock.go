@@ -56,6 +56,8 @@ func (s *Service) AwaitLock(ctx context.Context, l Lock, then func(op.Outcome)) 
 	switch err := s.router.CheckDisk(l.Acquire); {
 	case err != nil:
 		s.running.Go(func() { then(s.router.Reacquire(s.ctx, l.Acquire, err)) })
+	case w.beginsWithWrite():
+		s.running.Go(w.firstWrite)
 	case l.Waited < freshWait:
 		w.call(directCallsMax)
 	default:
@@ -75,12 +77,13 @@ func (s *Service) Wait(ctx context.Context, o *op.LockAcquire) op.Outcome {
 //   - A call is a write that the leader holds back until the waiter's turn. The grant can therefore
 //     share a log entry with the release. A call to another node has a request ID, and lasts for at most one slice.
 //   - A watch keeps the position and only reports the turn. It needs no goroutine and no RPC of its own.
-//   - A write is an ordinary one, which follows such a report.
+//   - A write is an ordinary one, which follows such a report. It can also be the first attempt (lock_first.go).
 //
 // Only calls and writes change the lock. The next attempt begins when the log has decided the last one,
 // or the leader has answered that it will not propose it. If neither happens, the outcome is uncertain.
 //
 //	from   result                                      to
+//	write  as the first attempt, it has no grant       call
 //	call   the slice is over, or the call has failed   watch
 //	watch  the waiter before this one gets the lock    call
 //	watch  it is this waiter's turn                    write
@@ -196,17 +199,19 @@ func (w *lockWait) write() {
 	if !cancelled(w.ctx) {
 		out = w.do(w.Acquire)
 	}
-	refused := out.Err == nil && out.Status == op.OK && !out.Done
-	again := refused || errors.Is(out.Err, router.ErrTryAgain) && !w.Client.Gone()
+	again := refused(&out) || errors.Is(out.Err, router.ErrTryAgain) && !w.Client.Gone()
 	if again && w.s.ctx.Err() == nil && w.backoff.Pause(w.ctx, w.s.router.Table, w.partition()) && w.ctx.Err() == nil {
 		w.watch()
 		return
 	}
-	if !out.Done && !(refused && w.Keep) {
+	if !out.Done && !(refused(&out) && w.Keep) {
 		w.condition().leaveQueue(w.s) // After the reply, LOCKINFO must not count this waiter.
 	}
 	w.finish(out)
 }
+
+// refused reports whether a write has found that other owners hold the lock or wait for it.
+func refused(out *op.Outcome) bool { return out.Err == nil && out.Status == op.OK && !out.Done }
 
 // renew repeats the request for a hold that it has been granted some time ago. The client thus gets a token only
 // while it is valid, and a TTL that starts now.

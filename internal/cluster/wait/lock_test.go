@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/wait"
 	"kahuna/internal/op"
 )
 
@@ -321,6 +322,52 @@ func TestOwnerInTwoModes(t *testing.T) {
 			if len(second) != 1 || !(<-second).Done {
 				t.Errorf("after %v: the later wait has not got the lock", waited)
 			}
+		}
+	})
+}
+
+// The lock has room for the late owner, but an earlier one waits for it.
+func TestFirstWritePassesNoWaiter(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		for name, mode := range map[string]op.LockAcquire{"shared": {Shared: true}, "semaphore": {Permits: 2}} {
+			l := &queue{name: []byte(name)}
+			inMode := func(owner string) *op.LockAcquire {
+				o := l.ask(owner)
+				o.Shared, o.Permits = mode.Shared, mode.Permits
+				return o
+			}
+			c.Do(at, inMode("first"))
+			if mode.Shared {
+				awaitLock(t.Context(), c, at, l.ask("writer"))
+			} else { // The permit becomes free while its waiter is between two slices.
+				c.Do(at, inMode("second"))
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				ended := make(chan op.Outcome, 1)
+				c.Nodes[at].Waits().AwaitLock(ctx, wait.Lock{Acquire: inMode("sliced"), Keep: true}, func(out op.Outcome) { ended <- out })
+				<-ended
+				c.Do(at, &op.LockRelease{Name: l.name, Owner: []byte("second")})
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+			defer cancel()
+			if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, inMode("late")); out.Done || out.Err != nil {
+				t.Errorf("%s: the late wait ended with %+v", name, out)
+			}
+		}
+	})
+}
+
+func TestFirstWriteJoinsTheQueueBehindAnIntent(t *testing.T) {
+	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
+		at := c.AwaitLeader(1)
+		l := newQueue(t, c, "l")
+		release := &op.LockRelease{Name: l.name, Owner: []byte("first")}
+		c.Do(at, &op.Prepare{Multi: op.Multi{Ops: []op.Op{release}}, Txn: clustertest.Now(t, c.Nodes[at]), Primary: op.Key([]byte("p"))})
+		c.Nodes[(at+1)%3].Waits().WaitThen(t.Context(), l.ask("waiter"), func(op.Outcome) {})
+		time.Sleep(200 * time.Millisecond)
+		if n := c.Nodes[at].Replica(1).Locks().WaitersFor(l.name); n != 1 {
+			t.Errorf("%d owners are in the queue, want 1", n)
 		}
 	})
 }

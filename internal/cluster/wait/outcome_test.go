@@ -196,11 +196,19 @@ func (l *scriptedLeader) handleWrite(_ context.Context, body []byte) ([]byte, er
 	return respond(op.Result{})
 }
 
-// wait waits for the lock until a timeout.
+// wait waits for the lock until a timeout. Its first attempt is a call.
 func (l *scriptedLeader) wait(ctx context.Context, timeout time.Duration) op.Outcome {
+	return l.await(ctx, timeout, Lock{Waited: time.Millisecond})
+}
+
+// await is wait with options.
+func (l *scriptedLeader) await(ctx context.Context, timeout time.Duration, options Lock) op.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return l.s.Wait(ctx, wanted)
+	got := make(chan op.Outcome, 1)
+	options.Acquire = wanted
+	l.s.AwaitLock(ctx, options, func(out op.Outcome) { got <- out })
+	return <-got
 }
 
 // afterEnd responds with a result a moment after the attempt has timed out or was cancelled.

@@ -94,6 +94,7 @@ type Service struct {
 	tails       *tails
 	directCalls atomic.Int64
 	keyWaiters  atomic.Int64
+	contended   contendedLocks
 }
 
 // New returns the service of the node with the given ID and registers its RPC handlers. Its
