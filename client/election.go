@@ -17,14 +17,22 @@ type Election struct {
 	pool *Pool
 	name string
 	ttl  time.Duration
+	// lease is the caller's lease, or nil if each campaign grants its own.
+	lease *Lease
 }
 
 // Election returns the election with a name. ttl is how long a dead leader stays elected; 0 means
 // TTLDefault.
-func (p *Pool) Election(name string, ttl time.Duration) *Election { return &Election{p, name, ttl} }
+func (p *Pool) Election(name string, ttl time.Duration) *Election {
+	return &Election{pool: p, name: name, ttl: ttl}
+}
+
+// Election returns the election with a name, whose campaigns use this lease instead of granting one. They never
+// revoke it, and its end ends them and their leadership.
+func (l *Lease) Election(name string) *Election { return &Election{pool: l.pool, name: name, lease: l} }
 
 // Leadership is the time for which one candidate leads. After its end, Resign saves the next candidate the
-// rest of the TTL.
+// rest of the TTL. With Lease.Election, Resign must be called even then, because the lease goes on.
 type Leadership struct {
 	e     *Election
 	lease *Lease
@@ -38,8 +46,12 @@ type Leadership struct {
 const keyCheckInterval = time.Second
 
 // Campaign waits until this candidate is the leader, and publishes value. ctx bounds only the
-// campaign. A candidate whose lease ends while it waits joins the queue again.
+// campaign. A candidate whose lease ends while it waits joins the queue again. With Lease.Election, it
+// returns the cause of the lease's end instead.
 func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, error) {
+	if e.lease != nil {
+		return e.campaign(ctx, value)
+	}
 	for again := false; ; again = true {
 		l, err := e.campaign(ctx, value)
 		if !errors.Is(err, ErrLost) && !(again && Unchanged(err)) {
@@ -51,14 +63,16 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	}
 }
 
-func (e *Election) campaign(ctx context.Context, value string) (*Leadership, error) {
+func (e *Election) campaign(ctx context.Context, value string) (_ *Leadership, err error) {
 	if err := e.pool.beginAcquiring(); err != nil {
 		return nil, err
 	}
 	defer e.pool.acquiring.Done()
-	lease, err := e.pool.grant(ctx, e.ttl, e.name)
-	if err != nil {
-		return nil, err
+	lease := e.lease
+	if lease == nil {
+		if lease, err = e.pool.grant(ctx, e.ttl, e.name); err != nil {
+			return nil, err
+		}
 	}
 	l := &Leadership{e: e, lease: lease, writing: make(chan struct{}, 1), value: value}
 	l.hold, err = e.pool.Acquire(ctx, LockRequest{Names: []string{e.name}, Wait: Forever, Lease: lease})
@@ -66,18 +80,20 @@ func (e *Election) campaign(ctx context.Context, value string) (*Leadership, err
 		err = interrupted(ctx, l.publish(ctx))
 	}
 	if err != nil {
-		lease.Revoke(ctx) // after an error it expires
+		l.Resign(ctx) // After an error, the lease expires or the release goes on.
 		return nil, err
 	}
 	go l.keepPublished()
 	return l, nil
 }
 
-// keepPublished restores the key until the leadership ends. A read of the key that is only slow ends nothing. The lease
+// keepPublished restores the key until the leadership ends. A read of the key that is only slow ends nothing. The own lease
 // of a lost leadership expires, which gives the leader's work time to stop.
 func (l *Leadership) keepPublished() {
 	leading, interval := l.Context(), min(l.lease.ttl/6, keyCheckInterval)
-	defer func() { l.lease.stop(context.Cause(leading)) }()
+	if l.e.lease == nil {
+		defer func() { l.lease.stop(context.Cause(leading)) }()
+	}
 	for sleep(leading, onGrid(time.Now(), interval, renewalStep)) {
 		key, err := l.send(leading, true, "KGET", l.e.name, "META")
 		if Unchanged(err) || Uncertain(err) || err == nil && !key.Nil() && key.number("lease") == l.lease.ID() {
@@ -191,8 +207,51 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	return l.write(ctx, l.e.pool.keyspace, &value)
 }
 
-// Resign ends the leadership, so that the next candidate is elected. See Lease.Revoke.
-func (l *Leadership) Resign(ctx context.Context) error { return l.lease.Revoke(ctx) }
+// Resign ends the leadership, so that the next candidate is elected. See Lease.Revoke. With Lease.Election, it
+// releases the lock like Hold.Unlock, and then waits at most two seconds for the deletion of the key.
+func (l *Leadership) Resign(ctx context.Context) error {
+	switch {
+	case l.e.lease == nil:
+		return l.lease.Revoke(ctx)
+	case l.hold == nil: // The campaign has failed before the grant.
+		return nil
+	}
+	err := l.hold.Unlock(ctx)
+	withdrawn := make(chan struct{})
+	go func() {
+		defer close(withdrawn)
+		for leased := l.lease.Context(); l.withdraw(leased) && sleep(leased, keyCheckInterval); {
+		}
+	}()
+	if err == nil {
+		select {
+		case <-withdrawn:
+		case <-ctx.Done():
+		case <-time.After(releaseTimeout):
+		}
+	}
+	return err
+}
+
+// withdraw deletes the key from a lease that outlasts the leadership, and reports whether it must be called again. It
+// waits for the release of the lock, after which no late write of this leader can restore the key. A later
+// leader on the same lease keeps the key.
+func (l *Leadership) withdraw(ctx context.Context) (again bool) {
+	info, err := l.send(ctx, true, "LOCKINFO", l.e.name)
+	for _, h := range parseHolders(info) {
+		if h.Lease == l.lease.id {
+			return h.Token == l.Token()
+		}
+	}
+	var key Reply
+	if err == nil {
+		key, err = l.send(ctx, true, "KGET", l.e.name, "META")
+	}
+	if err == nil && key.number("lease") == l.lease.id {
+		_, err = keyspace{l.send}.Delete(ctx, l.e.name, IfTimestamp(key.number("timestamp")))
+	}
+	return Unchanged(err) || Uncertain(err)
+}
 
 // Leader is the state of an election.
 type Leader struct {

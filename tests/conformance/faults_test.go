@@ -59,6 +59,7 @@ func TestConformance(t *testing.T) {
 		{{"DelayedRelease", delayedRelease}},
 		{{"CutOff", cutOff}},
 		{{"ReleaseAfterAdoption", releaseAfterAdoption}},
+		{{"ElectionOnLease", electionOnLease}, {"EndOfElectionLease", endOfElectionLease}, {"FailedElectionWrites", failedElectionWrites}},
 		{{"UnansweredChecks", unansweredChecks}},
 		{{"DelayedReplies", delayedReplies}},
 		{{"ForgetfulBalancer", forgetfulBalancer}},

@@ -154,7 +154,11 @@ func (a *goAgent) onPool(ctx context.Context, pool *client.Pool, r request) (any
 		a.objects.Store(r.ID, lease)
 		return lease.ID(), nil
 	case "campaign":
-		leadership, err := pool.Election(r.Name, ttl).Campaign(ctx, r.Value)
+		election := pool.Election(r.Name, ttl)
+		if lease != nil {
+			election = lease.Election(r.Name)
+		}
+		leadership, err := election.Campaign(ctx, r.Value)
 		if err != nil {
 			return nil, err
 		}

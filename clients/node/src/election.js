@@ -4,7 +4,7 @@ import { now } from "./clock.js";
 import { CollectedError, LostError, ServerError, UnavailableError, UncertainError } from "./errors.js";
 import { Keys } from "./keys.js";
 import { onAbort, sleep } from "./lifetime.js";
-import { checkLabel, Claim, deadlineOf, Hold } from "./locks.js";
+import { checkLabel, Claim, deadlineOf, Hold, holdersOf } from "./locks.js";
 import { awaitBriefly, RELEASE_MAX_MS } from "./release.js";
 import { checkTtl, grantLease, renewalOf, runWith } from "./renewal.js";
 import { checkArg, fields, isTransient, Request } from "./request.js";
@@ -42,6 +42,12 @@ class Publication {
     this.value = value;
   }
 
+  /** @returns {Partial<import("./renewer.js").Subject>} the checks that keep the key published */
+  checks() {
+    const intervalMs = Math.min(this.#claim.ttlMs / 6, KEY_CHECK_INTERVAL_MS);
+    return { intervalMs, publishes: true, renew: (doubt) => this.publish(false, doubt) };
+  }
+
   /**
    * Writes the value. The write names the version that it replaces, so a late one cannot undo a later
    * proclaim.
@@ -60,6 +66,28 @@ class Publication {
       const args = ["KSET", name, this.value, ...condition, "LEASE", this.#lease, "IFHELD", name, token];
       if ((yield { effect: "idempotent", args }) !== null) return;
     }
+  }
+
+  /**
+   * Deletes the key from a lease that outlasts the leadership. It waits for the release of the lock, after which
+   * no late write of this leader can restore the key. A later leader on the same lease keeps the key.
+   * @param {import("./lifetime.js").Lifetime} scope the lifetime of the lease
+   * @returns {Promise<void>}
+   */
+  async withdraw(scope) {
+    const { pool, name, token } = this.#claim;
+    const request = () => new Request(pool, { scope });
+    do {
+      try {
+        const holder = holdersOf(await request().run("read", ["LOCKINFO", name])).find(({ lease }) => lease === this.#lease);
+        if (holder?.token === token) continue;
+        const key = holder ? {} : fields((await request().run("read", ["KGET", name, "META"])) ?? []);
+        if (key.lease === this.#lease) await request().run("idempotent", ["KDEL", name, "IFTS", key.timestamp]);
+        return;
+      } catch (error) {
+        if (!isTransient(error)) return; // the key ends with the lease
+      }
+    } while (await sleep(KEY_CHECK_INTERVAL_MS, scope.signal));
   }
 }
 
@@ -100,24 +128,28 @@ export class Leadership extends Hold {
 /**
  * An election of one leader among its candidates, in arrival order. The leader holds the lock with
  * the election's name and publishes its value in the key with that name. Both are attached to one
- * lease, so they disappear together.
+ * lease, so they disappear together. Each campaign grants that lease, unless the election has the
+ * caller's. A leadership on such a lease must be released even after its loss.
  */
 export class Election {
   #pool;
   #name;
   #ttlMs;
+  #lease;
   #label;
 
   /**
    * @param {import("./pool.js").Pool} pool
    * @param {string} name
    * @param {number} [ttlMs]
+   * @param {import("./renewal.js").Lease} [lease]
    * @param {string} [label]
    */
-  constructor(pool, name, ttlMs, label) {
+  constructor(pool, name, ttlMs, lease, label) {
     this.#pool = pool;
     this.#name = name;
     this.#ttlMs = checkTtl(ttlMs);
+    this.#lease = lease;
     this.#label = checkLabel(label);
   }
 
@@ -138,6 +170,7 @@ export class Election {
    * @returns {Promise<Leadership>}
    */
   async #campaign(value, until, signal) {
+    if (this.#lease) return this.#standOn(this.#lease, value, until, signal);
     let joined = false;
     for (;;) {
       try {
@@ -165,12 +198,7 @@ export class Election {
     const claim = new Claim(this.#pool, this.#name, { lease, label: this.#label }, []);
     const publication = new Publication(claim, lease.id, value);
     try {
-      const renewal = await claim.acquire(until, signal, {
-        intervalMs: Math.min(this.#ttlMs / 6, KEY_CHECK_INTERVAL_MS),
-        publishes: true,
-        renew: (doubt) => publication.publish(false, doubt),
-        free: () => renewalOf(lease).release(),
-      });
+      const renewal = await claim.acquire(until, signal, { ...publication.checks(), free: () => renewalOf(lease).release() });
       // After a loss, the lease expires. To revoke it would leave the leader's work no time to stop.
       const { signal: ended } = renewal.lifetime;
       const stopLease = () => renewalOf(lease).lifetime.end(ended.reason);
@@ -181,6 +209,32 @@ export class Election {
       await awaitBriefly(lease.release(), RELEASE_MAX_MS).catch(() => {}); // after an error it expires
       throw error;
     }
+  }
+
+  /**
+   * Is #stand on the caller's lease, which outlasts the leadership.
+   * @param {import("./renewal.js").Lease} lease
+   * @param {Buffer} value
+   * @param {number | undefined} until
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<Leadership>}
+   */
+  async #standOn(lease, value, until, signal) {
+    const claim = new Claim(this.#pool, this.#name, { lease, label: this.#label }, []);
+    const publication = new Publication(claim, lease.id, value);
+    const withdraw = () => publication.withdraw(renewalOf(lease).lifetime);
+    /** @param {unknown} error */
+    const fail = (error) => {
+      if (claim.token !== 0n) void withdraw(); // the key may have been written
+      throw error;
+    };
+    /** @param {number} timeoutMs */
+    const free = async (timeoutMs) => {
+      const held = await claim.release(timeoutMs).catch(fail);
+      await awaitBriefly(withdraw(), RELEASE_MAX_MS).catch(() => {}); // it goes on in the background
+      return held;
+    };
+    return new Leadership(await claim.acquire(until, signal, { ...publication.checks(), free }).catch(fail), claim, publication);
   }
 
   /**

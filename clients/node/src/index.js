@@ -108,14 +108,14 @@ export class Client extends Keys {
   }
 
   /**
-   * Returns an election in which a dead leader stays elected for ttlMs, by default 15 s.
+   * Returns an election in which a dead leader stays elected for ttlMs, by default 15 s, or until the lease ends.
    * @param {string} name
-   * @param {{ttlMs?: number, label?: string}} [options]
+   * @param {import("./locks.js").LockOptions} [options]
    * @returns {Election}
    */
   election(name, options = {}) {
-    checkOptions(options, "ttlMs", "label");
-    return new Election(this.#pool, name, options.ttlMs, options.label ?? this.#label);
+    checkOptions(options, "ttlMs", "lease", "label");
+    return new Election(this.#pool, name, options.ttlMs, options.lease, options.label ?? this.#label);
   }
 
   /**

@@ -7,36 +7,40 @@ import (
 	"kahuna/client"
 )
 
-// kahuna is a pool. Its session is a lease, and its campaign has a second one.
-type kahuna struct{ pool *client.Pool }
+// kahuna is a pool whose registration and campaign share one lease.
+type kahuna struct {
+	pool  *client.Pool
+	lease *client.Lease // set by Register
+}
 
 // Kahuna returns a Connect for pools with the given options.
 func Kahuna(o client.Options) Connect {
-	return func() (Client, error) { return kahuna{client.NewPool(o)}, nil }
+	return func() (Client, error) { return &kahuna{pool: client.NewPool(o)}, nil }
 }
 
-func (c kahuna) Close() { c.pool.Close() }
+func (c *kahuna) Close() { c.pool.Close() }
 
-func (c kahuna) Get(ctx context.Context, key string) error {
+func (c *kahuna) Get(ctx context.Context, key string) error {
 	_, err := c.pool.Get(ctx, key)
 	return err
 }
 
-func (c kahuna) Put(ctx context.Context, key, value string) error {
+func (c *kahuna) Put(ctx context.Context, key, value string) error {
 	_, err := c.pool.Set(ctx, key, value)
 	return err
 }
 
-func (c kahuna) Register(ctx context.Context, key string) (<-chan struct{}, error) {
+func (c *kahuna) Register(ctx context.Context, key string) (<-chan struct{}, error) {
 	lease, err := c.pool.Grant(ctx, TTL)
 	if err != nil {
 		return nil, err
 	}
+	c.lease = lease
 	_, err = c.pool.Set(ctx, key, address, client.WithLease(lease.ID()))
 	return lease.Context().Done(), err
 }
 
-func (c kahuna) Follow(ctx context.Context, prefix string) (Watch, error) {
+func (c *kahuna) Follow(ctx context.Context, prefix string) (Watch, error) {
 	_, since, err := c.pool.List(ctx, prefix)
 	return func(seen func(string)) error {
 		for commit, err := range c.pool.Watch(ctx, prefix, since) {
@@ -51,8 +55,8 @@ func (c kahuna) Follow(ctx context.Context, prefix string) (Watch, error) {
 	}, err
 }
 
-func (c kahuna) Campaign(ctx context.Context, election string) (<-chan struct{}, error) {
-	leadership, err := c.pool.Election(election, TTL).Campaign(ctx, address)
+func (c *kahuna) Campaign(ctx context.Context, election string) (<-chan struct{}, error) {
+	leadership, err := c.lease.Election(election).Campaign(ctx, address)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ async function execute(r) {
     case "adopt":
       return keep(await on.adopt(BigInt(r.value))).id;
     case "campaign":
-      return keep(await on.election(r.name, { ttlMs: r.ttl }).campaign(r.value, { signal })).token;
+      return keep(await on.election(r.name, { ttlMs: r.ttl || undefined, lease }).campaign(r.value, { signal })).token;
     case "proclaim":
       return on.proclaim(r.value);
     case "release":

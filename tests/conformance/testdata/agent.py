@@ -74,7 +74,7 @@ async def execute(r):
         case "adopt":
             return (await keep(r, on.adopt(int(r["value"])))).id
         case "campaign":
-            return (await keep(r, on.election(name, ttl=ttl).campaign(r["value"]))).token
+            return (await keep(r, on.election(name, ttl=ttl, lease=lease).campaign(r["value"]))).token
         case "proclaim":
             await result(on.proclaim(r["value"]))
         case "release":

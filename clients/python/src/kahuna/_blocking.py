@@ -316,9 +316,11 @@ class Client:
         """Continue a lease, or raise LostError. Its previous holder loses it at its next renewal."""
         return Lease(run_blocking(self._core.adopt(lease_id)))
 
-    def election(self, name: str, *, ttl: float = TTL_DEFAULT, label: str | None = None) -> Election:
-        """Return an election in which a dead leader stays elected for ttl seconds."""
-        return Election(self._core.election(name, ttl=ttl, label=label))
+    def election(
+        self, name: str, *, ttl: float = TTL_DEFAULT, lease: Lease | None = None, label: str | None = None
+    ) -> Election:
+        """Return an election in which a dead leader stays elected for ttl seconds, or until the lease ends."""
+        return Election(self._core.election(name, ttl=ttl, lease=_core_of(lease), label=label))
 
     def sequence(self, name: str) -> Sequence:
         """Return a sequence."""

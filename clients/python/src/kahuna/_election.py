@@ -7,11 +7,12 @@ from typing import cast
 from . import _clock
 from ._keys import Entry, Keys
 from ._lifetime import Cancellation, Lifetime, cancellable
-from ._locks import Claim, Hold, Lock, check_label, deadline_after
-from ._renewal import Lease, Pending, check_ttl, grant_lease
+from ._locks import Claim, Hold, Lock, _holders, check_label, deadline_after
+from ._release import RELEASE_MAX, release_briefly
+from ._renewal import Lease, Pending, check_ttl, grant_lease, log
 from ._renewer import Check, RenewingPool
 from ._request import Arg, Command, Dialogue, Effect, Request, encode, fields
-from .errors import CollectedError, LostError, ServerError, UnavailableError, UncertainError
+from .errors import CollectedError, KahunaError, LostError, ServerError, UnavailableError, UncertainError
 
 _KEY_CHECK_INTERVAL = 1.0  # the longest interval at which a leader checks its lock and key
 _REJOIN_PAUSE = 0.1
@@ -76,17 +77,71 @@ class Leadership(Hold):
             raise UncertainError(f"the new value of election {self.name!r} is not confirmed yet") from error
 
 
+class _LeadershipOnLease(Leadership):
+    """A leadership on the caller's lease, which outlasts it."""
+
+    async def _start(self, sent: float, scope: Lifetime) -> None:
+        try:
+            await Hold._start(self, sent, scope)
+        except BaseException:
+            self._pool.runtime.spawn(self._withdraw)  # the key may have been written
+            raise
+
+    async def _free(self, timeout: float) -> bool:
+        async def withdraw(_: float) -> bool:
+            await self._withdraw()
+            return True
+
+        try:
+            held = await self._claim.release(timeout)
+        except BaseException:
+            self._pool.runtime.spawn(self._withdraw)
+            raise
+        with contextlib.suppress(UncertainError):
+            await release_briefly(self._pool.runtime, withdraw, RELEASE_MAX)
+        return held
+
+    async def _withdraw(self) -> None:
+        """Delete the key from the lease. A later leader on the same lease keeps the key.
+
+        This waits for the release of the lock, after which no late write of this leader can restore the key.
+        """
+        scope = self._lease._lifetime
+        while scope.error() is None:
+            try:
+                info = await Request(self._pool, scope).run(Effect.READ, "LOCKINFO", self.name)
+                tokens = [holder.token for holder in _holders(info) if holder.lease == self._lease.id]
+                if not tokens:
+                    await Request(self._pool, scope).follow(self._delete_key())
+                if self.token not in tokens:
+                    return
+            except (UnavailableError, UncertainError):
+                pass
+            except KahunaError as error:
+                if scope.error() is None:
+                    log.warning("the key of election %r remains until its lease ends: %s", self.name, error)
+                return
+            await scope.wait(_KEY_CHECK_INTERVAL)
+
+    def _delete_key(self) -> Dialogue:
+        key = fields((yield Command(Effect.READ, ("KGET", self.name, "META"))) or [])
+        if key.get(b"lease") == self._lease.id:
+            yield Command(Effect.IDEMPOTENT, ("KDEL", self.name, "IFTS", key[b"timestamp"]))
+
+
 class Election:
     """An election of one leader among its candidates, in arrival order.
 
     The leader holds the lock with the election's name and publishes its value in the key with that
-    name. Both are attached to one lease, so they disappear together.
+    name. Both are attached to one lease, so they disappear together. Each campaign grants that lease,
+    unless the election has the caller's. A leadership on such a lease must be released even after its loss.
     """
 
-    def __init__(self, pool: RenewingPool, name: str, ttl: float, label: str | None) -> None:
+    def __init__(self, pool: RenewingPool, name: str, ttl: float, lease: Lease | None, label: str | None) -> None:
         self.name = name
-        self.ttl = check_ttl(ttl)
+        self.ttl = check_ttl(ttl) if lease is None else lease.ttl
         self._pool = pool
+        self._lease = lease
         self._label = check_label(label)
 
     def campaign(
@@ -96,6 +151,10 @@ class Election:
         return Pending(self._campaign(encode(value), deadline_after(timeout), cancel))
 
     async def _campaign(self, value: bytes, until: float | None, cancel: Cancellation | None) -> Leadership:
+        if self._lease is not None:
+            given = self._lease
+            lock = Lock(self._pool, self.name, self.ttl, given, self._label)
+            return await lock._acquire(until, cancel, lambda c, token: _LeadershipOnLease(c, token, given, value))
         with self._pool.acquisition(), cancellable(self._pool.lifetime, cancel) as wait:
             joined = False
             while True:
