@@ -87,7 +87,7 @@ var layers = []layer{
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
 	{packages: in(base, "async/workerpool", "cpugate", "fs/reread")},
-	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "invariants", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "yield")},
+	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "invariants", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "timerslack", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"
