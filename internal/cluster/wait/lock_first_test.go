@@ -131,3 +131,13 @@ func TestFirstWriteWithoutALeaderTakesOneTimeout(t *testing.T) {
 		}
 	})
 }
+
+// A write without the lease's preconditions would grant a hold that nothing ends.
+func TestWaitOnALeaseMakesNoFirstWrite(t *testing.T) {
+	withFirstWrite(t, 0, grant, func(t *testing.T, l *scriptedLeader, _ *atomic.Int32) {
+		leased := &op.LockAcquire{Name: wanted.Name, Owner: wanted.Owner, Lease: 1}
+		if w := (&lockWait{Lock: Lock{Acquire: leased}, s: l.s}); w.beginsWithWrite() {
+			t.Error("a wait on a lease begins with a write")
+		}
+	})
+}
