@@ -86,6 +86,7 @@ func (s *simulated) start(i int) {
 	c.Clock, c.Network, c.RandomID, c.BootID, c.OnFatal = base.Clock, base.Network, base.RandomID, base.BootID, base.OnFatal
 	c.OnJoined, c.Resolve, c.MemberCallers, c.CPU = nil, nil, nil, nil
 	c.Logger, c.VersionsBehind, c.ManualFinalize = zerolog.Nop(), base.VersionsBehind, base.ManualFinalize
+	c.Limits.AlwaysSpread = base.Limits.AlwaysSpread
 	if c.Log.SegmentBytes == wal.DefaultSegmentBytes {
 		c.Log.SegmentBytes = base.Log.SegmentBytes // A node fills two segments with zeros when it starts.
 	}

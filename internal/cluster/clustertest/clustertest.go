@@ -34,6 +34,7 @@ func Config(dir string, partitions int) node.Config {
 	s.Store.MemTableBytes, s.Log.SegmentBytes, s.DiskReserveBytes = 4<<20, 1<<20, 0
 	s.Timing = raftgroup.Timing{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond}
 	s.Consistency.Interval = 0
+	s.Limits.AlwaysSpread = true // Three nodes then use the paths between leaders, as larger clusters do.
 	return node.Config{Settings: s, Clock: Clock(), Network: rpctest.Loopback("node:1"), BootID: "boot",
 		RandomID: func() string { return fmt.Sprintf("%040x", 1) }, Logger: zerolog.Nop()}
 }

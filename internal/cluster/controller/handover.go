@@ -105,6 +105,7 @@ func (c *Controller) leadership(r *partition.Replica) *placement.Leadership {
 	l := &placement.Leadership{
 		Group: r.ID(), Self: c.cfg.NodeID, Members: c.cfg.Status.Members(r), Goal: goal.Voters,
 		SendingSnapshot: r.Group().Status().SendingSnapshot, Condition: c.condition,
+		Together: routes.State.LeadersTogether(&c.cfg.Limits),
 	}
 	if ranges := routes.State.Ranges; len(ranges) == 1 {
 		l.PartitionLeader = c.cfg.Router.KnownLeader(ranges[0].ID)

@@ -15,7 +15,7 @@ func (p *planner) transferAlongChains(led [][]*group, slack int64, room int) {
 	visited := make([]bool, len(p.nodes))
 	for _, first := range p.byLeaderWeight() {
 		for _, l := range p.findChain(first, led, visited, slack, room) {
-			p.planTransfer(l.g, l.to)
+			p.planTransfer(l.g, l.to, whyBalance)
 			room--
 		}
 	}

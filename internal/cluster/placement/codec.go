@@ -13,11 +13,13 @@ import (
 // rest refers to nodes by their index in it. The end of a range is not stored, because the next
 // range begins there. Integers are varints; strings and lists are length-prefixed.
 // Format 3 ends with the cluster version, and is written from cluster version 2 on. Format 4 adds
-// the leader zones, and is written only if there are some.
+// the leader zones, and is written only if there are some. Format 5 adds the Spreading, and is
+// written only if there has been one.
 const (
 	stateFormatV1 = 2
 	stateFormatV2 = 3
-	stateFormat   = 4
+	stateFormatV5 = 4
+	stateFormat   = 5
 )
 
 // ErrFormat reports that bytes are not an encoded State, or come from a newer version.
@@ -92,7 +94,10 @@ func (s *State) visit(w *codec.Wire) {
 	switch {
 	case s.Version < op.V2:
 		format = stateFormatV1
-	case len(s.LeaderZones) == 0:
+	case s.Spreading.Hold > 0:
+	case len(s.LeaderZones) > 0:
+		format = stateFormatV5
+	default:
 		format = stateFormatV2
 	}
 	w.Byte(&format)
@@ -112,7 +117,13 @@ func (s *State) visit(w *codec.Wire) {
 	}
 	if format > stateFormatV2 {
 		codec.List(w, &s.LeaderZones, w.Text)
-		w.Require(len(s.LeaderZones) > 0)
+		w.Require(len(s.LeaderZones) > 0 || format > stateFormatV5)
+	}
+	if format > stateFormatV5 {
+		w.Bool(&s.Spreading.Active)
+		codec.Uint(w, &s.Spreading.Until)
+		codec.UintMax(w, &s.Spreading.Hold, uint64(spreadHoldMax))
+		w.Require(s.Spreading.Hold > 0)
 	}
 }
 

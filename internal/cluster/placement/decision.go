@@ -22,10 +22,13 @@ const (
 	Merge                                  // Begin to merge Other into its left neighbour Range.
 	EndMove                                // End the change of Range's replicas.
 	Cancel                                 // Cancel the split or merge of Range.
+	SpreadLeaders                          // Begin or extend the Spreading.
+	GatherLeaders                          // End the Spreading.
 )
 
 func (k DecisionKind) String() string {
-	return [...]string{"", "replica move", "meta voter change", "node removal", "leader transfer", "split", "merge", "end of move", "cancellation"}[k]
+	return [...]string{"", "replica move", "meta voter change", "node removal", "leader transfer", "split", "merge", "end of move", "cancellation",
+		"spreading", "gathering"}[k]
 }
 
 // Decision is one result of Plan.
@@ -66,6 +69,10 @@ func (s Decision) action() string {
 		return fmt.Sprintf("finish moving partition %d", s.Range)
 	case Cancel:
 		return fmt.Sprintf("cancel split or merge of partition %d", s.Range)
+	case SpreadLeaders:
+		return "spread the leaders"
+	case GatherLeaders:
+		return "keep the leaders together"
 	}
 	return "unknown decision"
 }
@@ -145,6 +152,12 @@ func (e *editor) apply(decision Decision) (err error) {
 		return e.merge(decision)
 	case EndMove, Cancel:
 		return e.finish(decision)
+	case SpreadLeaders:
+		e.Spreading.extend(e.now)
+		return nil
+	case GatherLeaders:
+		e.Spreading.Active = false
+		return nil
 	}
 	return fmt.Errorf("unknown kind %d", decision.Kind)
 }

@@ -28,6 +28,8 @@ type writers struct {
 	onDisk bool
 	// slowdown is the extra cost of a write, as a multiple of its usual cost.
 	slowdown float64
+	// plain makes the nodes report that no client routes.
+	plain bool
 
 	history  map[string][]uint64 // The utilization of each node in each tick.
 	limitOps map[string]uint64
@@ -87,7 +89,7 @@ func (w *writers) report(c *cluster, reports Reports) {
 // measure fills the workload of a node that has a utilization.
 func (w *writers) measure(c *cluster, id string, n *NodeReport, pct uint64) {
 	p := &n.Workload.Pressure
-	p.Cores, p.RoutingClients = w.cores, true
+	p.Cores, p.RoutingClients = w.cores, !w.plain
 	switch {
 	case w.onDisk:
 		// A disk that keeps up has no backlog.
@@ -128,7 +130,7 @@ var uniform = sync.OnceValue(func() *world {
 	return w
 })
 
-// run plans for a time, and returns the number of decisions.
+// run plans for a time, and returns the number of decisions, except those that only extend a Spreading.
 func (w *writers) run(c *cluster, d time.Duration) (decisions int) {
 	for range d / tick {
 		c.tick()
@@ -139,7 +141,7 @@ func (w *writers) run(c *cluster, d time.Duration) (decisions int) {
 		w.report(c, reports)
 		planned := Plan(c.s, reports, c.now, c.limits)
 		c.do(planned)
-		decisions += len(planned)
+		decisions += len(slices.DeleteFunc(planned, func(d Decision) bool { return d.Why == whyStillRouted }))
 	}
 	return decisions
 }

@@ -5,6 +5,18 @@ import (
 	"slices"
 )
 
+const whyBalance = "balancing leaders"
+
+// placeLeaders gathers or balances the leaderships.
+func (p *planner) placeLeaders() {
+	p.updateSpreading()
+	if p.s.LeadersTogether(&p.limits) {
+		p.gatherLeaders()
+	} else {
+		p.balanceLeaders()
+	}
+}
+
 // balanceLeaders evens out the leaderships, by count and by load, among nodes of the same rank. Moves to a better
 // rank are up to each group's leader; see State.Handover.
 func (p *planner) balanceLeaders() {
@@ -69,7 +81,7 @@ func (p *planner) transfer(g *group, slack int64) bool {
 	if len(to) == 0 || !p.relieves(g, g.leader, to[0], slack) || p.loadUnknown(g, to[0]) {
 		return false
 	}
-	p.planTransfer(g, to[0])
+	p.planTransfer(g, to[0], whyBalance)
 	return true
 }
 
@@ -78,12 +90,12 @@ func (p *planner) mayTransfer(g *group) bool {
 	return !g.touched && g.converged() && !slices.ContainsFunc(g.conf, func(c peer) bool { return c.live && !c.caughtUp })
 }
 
-func (p *planner) planTransfer(g *group, to int) {
+func (p *planner) planTransfer(g *group, to int, why string) {
 	from := &p.nodes[g.leader]
 	g.touched = true
 	from.leaderWeight -= g.leaderWeight
 	p.nodes[to].leaderWeight += g.leaderWeight
-	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: "balancing leaders"})
+	p.decisions = append(p.decisions, Decision{Kind: TransferLeader, Range: g.id, From: from.id, To: p.nodes[to].id, Why: why})
 }
 
 // loadUnknown reports whether recent transfers have made the measured loads too unreliable to

@@ -256,6 +256,7 @@ func TestCopiesAreBounded(t *testing.T) {
 func TestBalanceByLoad(t *testing.T) {
 	hot := newWorld(1, func(i int) (uint64, uint64) { return uint64(1 + 9*boolToInt(i < op.Slots/3)), 1 << 16 })
 	c := loaded(t, 3, 30, hot)
+	c.limits.AlwaysSpread = true
 	c.limits.SplitBytes, c.limits.SplitLoad = 0, 0
 	c.calm()
 	loads, bytes := map[string]uint64{}, map[string]uint64{}
@@ -299,6 +300,8 @@ func TestBalanceBySize(t *testing.T) {
 // A node with a full disk gets no replicas.
 func TestFullDiskGetsNothing(t *testing.T) {
 	c := still(t, 3, 12, 3)
+	c.limits.AlwaysSpread = true
+	c.settle()
 	c.join("")
 	c.s.Node("m01").Zone = "" // Another zone would get a meta vote.
 	c.tick()

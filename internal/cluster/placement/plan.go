@@ -31,7 +31,7 @@ func Plan(s *State, r Reports, now op.Timestamp, limits Limits) []Decision {
 	p.split()
 	p.merge()
 	p.balanceReplicas()
-	p.balanceLeaders()
+	p.placeLeaders()
 	return p.decisions
 }
 

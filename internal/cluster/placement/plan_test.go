@@ -251,7 +251,7 @@ func TestLeadersAreBalancedWithinARank(t *testing.T) {
 		"a member is behind":  {lags: true},
 	} {
 		c := still(t, 3, 9, 3)
-		c.s.LeaderZones = tc.zones
+		c.s.LeaderZones, c.limits.AlwaysSpread = tc.zones, true
 		for i := range c.s.Nodes {
 			c.s.Nodes[i].Zone = c.s.Nodes[i].ID
 		}
@@ -268,6 +268,7 @@ func TestLeadersAreBalancedWithinARank(t *testing.T) {
 // Unknown leaders delay balancing, because they may be on the nodes that seem underloaded.
 func TestUnknownLeadersDelayBalance(t *testing.T) {
 	c := still(t, 3, 9, 3)
+	c.limits.AlwaysSpread = true
 	for _, id := range c.ids[1:] {
 		c.groups[id].leader = "n00"
 	}

@@ -100,6 +100,8 @@ type Leadership struct {
 	Goal []string
 	// PartitionLeader is the leader of the cluster's only partition, or "" if there are several or it is unknown.
 	PartitionLeader string
+	// Together is the result of State.LeadersTogether.
+	Together        bool
 	SendingSnapshot bool
 	Condition       func(node string) Condition
 }
@@ -157,7 +159,8 @@ func (s *State) shouldFollow(l *Leadership, own Rank) bool {
 // successors returns the voters that can take over, best first. They are the caught-up target voters. A leader that
 // is stopping has no time to wait for one, so for it the other voters follow.
 //
-// The order within a rank differs between groups, which spreads their leaders. Groups 0 and 1 share one order.
+// The order within a rank differs between groups, which spreads their leaders. Groups 0 and 1 share one order,
+// and so do all groups whose leaders stay together.
 func (s *State) successors(l *Leadership) []string {
 	var ready, others []string
 	for _, m := range l.Members {
@@ -171,7 +174,7 @@ func (s *State) successors(l *Leadership) []string {
 	}
 	for _, ids := range [][]string{ready, others} {
 		slices.Sort(ids)
-		if len(ids) > 0 {
+		if len(ids) > 0 && !l.Together {
 			first := int(l.Group/2) % len(ids)
 			copy(ids, slices.Concat(ids[first:], ids[:first]))
 		}

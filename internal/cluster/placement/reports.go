@@ -59,6 +59,9 @@ type Limits struct {
 	ChangesAtOnce int // Concurrent membership changes in the cluster. Half are reserved for repairs.
 	CopiesAtOnce  int // Concurrent incoming copies per node.
 	Transfers     int // Leadership transfers per pass; 0 disables.
+	// AlwaysSpread balances the leaders even if every node holds every partition. Tests of the paths between
+	// leaders set it.
+	AlwaysSpread bool
 	// Tolerated imbalance, in percent of the average. A difference of 1 is always tolerated.
 	SlackPct int
 

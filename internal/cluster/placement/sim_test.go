@@ -99,6 +99,7 @@ func (c *cluster) tick() {
 // handOver lets the leader of a group, if it has one, apply State.Handover.
 func (c *cluster) handOver(id uint32, g *fakeGroup, goal Goal) {
 	l := Leadership{Group: id, Self: g.leader, Members: g.conf, Goal: goal.Voters, Condition: func(node string) Condition { return c.conditions[node] }}
+	l.Together = c.s.LeadersTogether(&c.limits)
 	if len(c.s.Ranges) == 1 {
 		l.PartitionLeader = c.groups[c.s.Ranges[0].ID].leader
 	}
@@ -137,7 +138,11 @@ func (c *cluster) reports() Reports {
 		g := c.groups[id]
 		for _, m := range g.conf {
 			if node, known := r[m.ID]; known && m.Live {
-				node.Replicas = append(node.Replicas, ReplicaReport{Range: id, Leads: m.ID == g.leader, Term: c.terms[id], Members: g.conf})
+				report := ReplicaReport{Range: id, Leads: m.ID == g.leader, Term: c.terms[id], Members: g.conf}
+				if report.Leads {
+					report.Measured = g.measured
+				}
+				node.Replicas = append(node.Replicas, report)
 				r[m.ID] = node
 			}
 		}
@@ -353,7 +358,11 @@ func (c *cluster) checkEnd() {
 	if lowest, highest := spreadOf(replicas); highest-lowest > max(1, highest*c.limits.SlackPct/100) {
 		c.t.Fatalf("uneven replicas: %v", replicas)
 	}
-	if lowest, highest := spreadOf(leads); highest-lowest > 3+highest/3 {
+	lowest, highest := spreadOf(leads)
+	switch together := c.s.LeadersTogether(&c.limits); {
+	case together && len(c.leaders()) > 1:
+		c.t.Fatalf("the leaders are not together with %s: %v", c.groups[fsm.Meta].leader, leads)
+	case !together && highest-lowest > 3+highest/3:
 		c.t.Fatalf("uneven leaders: %v", leads)
 	}
 }

@@ -177,9 +177,11 @@ func (p *planner) saturationExcess(i int) excess {
 	if why := p.cannotRelieve(i); why != "" {
 		return excess{why: why}
 	}
-	shares := p.shares(g)
+	shares, spreadFirst := p.shares(g), p.sharesCPUWithAll(g)
 	switch {
-	case shares == 0:
+	case spreadFirst && p.hasCostlyBorder():
+		return excess{why: wholeCrossed}
+	case spreadFirst || shares == 0:
 		return excess{early: true}
 	case shares < splitShares || shares < 2 && !p.hasReceiver(g, shares):
 		return excess{why: wholeManyRanges}

@@ -28,7 +28,8 @@ type State struct {
 	Ranges      []Range           // Sorted by position. They tile the key space.
 	Changes     []Change          // The changes in flight, sorted by Range.
 	Cooldowns   []Cooldown
-	LeaderZones []string `json:",omitempty"` // The zones that should lead, best first.
+	LeaderZones []string  `json:",omitempty"` // The zones that should lead, best first.
+	Spreading   Spreading `json:",omitzero"`
 }
 
 // NodeStatus is the membership status of a node. The values are stored, so they must not change.

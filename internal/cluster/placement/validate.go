@@ -33,6 +33,9 @@ func (s *State) check() error {
 	if s.Version < op.V5 && len(s.LeaderZones) > 0 {
 		return fmt.Errorf("there are leader zones at cluster version %s, want none before %s", s.Version, op.V5)
 	}
+	if s.Version < op.V10 && s.Spreading != (Spreading{}) {
+		return fmt.Errorf("there is a record of spread leaders at cluster version %s, want none before %s", s.Version, op.V10)
+	}
 	if err := checkLeaderZones(s.LeaderZones); err != nil {
 		return fmt.Errorf("invalid leader zones: %w", err)
 	}

@@ -347,6 +347,7 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	c.groups[2].measured, c.groups[2].leader = time.Hour, ""
 	expect(t, "no leader", c.splitsAndMerges(), wholeEverywhere)
 	c = byDefault(t, 3, 6, large)
+	c.limits.AlwaysSpread = true
 	for _, g := range c.groups {
 		g.leader, g.measured = "n00", time.Minute
 	}

@@ -1,0 +1,144 @@
+package placement
+
+import (
+	"slices"
+	"time"
+
+	"kahuna/internal/op"
+)
+
+// If every node holds every partition, each node logs and applies all writes wherever the leaders are. One node
+// then serves the partitions best, because it batches their entries and needs no message for their timestamps. The
+// planner therefore gathers the leaders at the meta leader, and spreads them only if a split by load would pay.
+//
+// Three rules keep the leaders from moving back and forth:
+//
+//  1. Spreading needs a saturated leader. Gathering needs a load that leaves one node capacity to spare.
+//  2. Gathering waits until the reason for spreading has been absent for Spreading.Hold.
+//  3. If the reason returns soon after that, the hold grows. That covers a periodic load, and a load that looks
+//     light only while it is spread, as with waits for a core.
+const (
+	spreadHoldMin = 5 * time.Minute
+	spreadHoldMax = 12 * time.Hour
+)
+
+// The reasons for spreading and gathering leaders.
+const (
+	whyRouted      = "clients route by key, and their load needs more than one leader"
+	whyStillRouted = "their load still needs more than one leader"
+	whyTogether    = "one node can lead all partitions, or spreading gains nothing"
+)
+
+// Spreading records whether load has spread the leaders of a cluster that would otherwise keep them together. It is
+// part of the State, because a new meta leader could not tell such leaders from those that elections have scattered.
+type Spreading struct {
+	Active bool
+	// Until is when the spreading ends unless the planner extends it, or when it has ended.
+	Until op.Timestamp
+	// Hold is the least time for which the spreading outlasts its reason. It is 0 before the first spreading.
+	Hold time.Duration
+}
+
+// extend begins or extends the spreading. It lasts for two holds, so that the State is written only once in each.
+func (s *Spreading) extend(now op.Timestamp) {
+	switch {
+	case s.Active:
+	case s.Hold > 0 && now <= s.Until.Add(limitRecurrence.Milliseconds()):
+		s.Hold = min(limitBackoff*s.Hold, spreadHoldMax)
+	default:
+		s.Hold = spreadHoldMin
+	}
+	s.Active, s.Until = true, now.Add(2*s.Hold.Milliseconds())
+}
+
+// LeadersTogether reports whether the meta leader should lead all of several partitions.
+func (s *State) LeadersTogether(l *Limits) bool { return s.mayGather(l) && !s.Spreading.Active }
+
+// mayGather reports whether the cluster keeps its leaders together while its load allows that. Draining and
+// unreachable nodes count, so that the maintenance of a larger cluster gathers nothing.
+func (s *State) mayGather(l *Limits) bool {
+	if s.Version < op.V10 || len(s.Ranges) == 1 || l.AlwaysSpread {
+		return false
+	}
+	staying := 0
+	for i := range s.Nodes {
+		staying += boolToInt(s.Nodes[i].Status == Active || s.Nodes[i].Status == Draining)
+	}
+	return staying <= s.Replication
+}
+
+// updateSpreading begins, extends or ends the Spreading. The leaders follow in the next pass.
+func (p *planner) updateSpreading() {
+	current, mayGather := p.s.Spreading, p.s.mayGather(&p.limits)
+	expiresSoon := current.Active && p.now.Add(current.Hold.Milliseconds()) >= current.Until
+	switch {
+	case mayGather && !current.Active && p.overloadsLeader() && p.spreadingPays():
+		p.decisions = append(p.decisions, Decision{Kind: SpreadLeaders, Why: whyRouted})
+	case mayGather && expiresSoon && p.needsSeveralLeaders() && p.spreadingPays():
+		p.decisions = append(p.decisions, Decision{Kind: SpreadLeaders, Why: whyStillRouted})
+	case current.Active && p.now >= current.Until:
+		p.decisions = append(p.decisions, Decision{Kind: GatherLeaders, Why: whyTogether})
+	}
+}
+
+// spreadingPays reports whether busy clients route by key, and no border is so costly that a merge would remove it.
+func (p *planner) spreadingPays() bool {
+	return p.routing && p.total.ops >= BusyOpsMin && !p.hasCostlyBorder()
+}
+
+func (p *planner) hasCostlyBorder() bool { return slices.Max(newBorders(p.view).existing()) >= costly }
+
+// sharesCPUWithAll reports whether all ranges are gathered at the leader of g, and that node is short of CPU. A split
+// then waits, because spreading the leaders may be enough.
+func (p *planner) sharesCPUWithAll(g *group) bool {
+	elsewhere := slices.ContainsFunc(p.ranges(), func(other group) bool { return other.leader != g.leader })
+	return !elsewhere && p.s.mayGather(&p.limits) && p.nodes[g.leader].workload.Saturated() == CPU
+}
+
+// overloadsLeader reports whether the load of some leader would cause a split if it were that of one range.
+func (p *planner) overloadsLeader() bool {
+	if p.explicitLoadLimit() && p.total.ops >= p.limits.SplitLoad {
+		return true
+	}
+	for i := range p.ranges() {
+		if !p.groups[i].measured() {
+			continue
+		}
+		w := p.nodes[p.groups[i].leader].workload
+		if w.Saturated() != "" && w.Pressure.Lasted >= p.limits.SplitAfter && p.cannotRelieve(i) == "" {
+			return true
+		}
+	}
+	return false
+}
+
+// needsSeveralLeaders reports whether a node that led all ranges could be left without capacity to spare. The sum of
+// the utilizations overestimates that of such a node, because it counts the work of every replica.
+func (p *planner) needsSeveralLeaders() bool {
+	sum := uint64(0)
+	for i := range p.nodes {
+		if w := p.nodes[i].workload; w != nil {
+			sum += w.UtilizationPct()
+		}
+	}
+	return sum > SparePct || p.explicitLoadLimit() && !farBelow(p.total.ops, p.limits.SplitLoad)
+}
+
+func (p *planner) explicitLoadLimit() bool { return p.limits.LoadAlone && p.limits.SplitLoad > 0 }
+
+// gatherLeaders transfers the leaderships to the meta leader, if that has the rank of their leaders. State.Handover
+// moves leaderships only to a better rank, so neither undoes the transfers of the other.
+func (p *planner) gatherLeaders() {
+	room, to := p.limits.Transfers, p.meta().leader
+	for i := range p.ranges() {
+		g := &p.groups[i]
+		// A consistency repair may just have moved the leadership off a damaged replica.
+		if room == 0 || !g.measured() || g.load.Measured < zoneHandoverAfter {
+			continue
+		}
+		if p.mayTransfer(g) && slices.Contains(p.successors(g), to) {
+			p.planTransfer(g, to, "gathering leaders")
+			room--
+		}
+	}
+}
