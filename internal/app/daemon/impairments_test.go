@@ -31,10 +31,22 @@ const (
 // TestImpairments checks the bounds on time for lasting faults. tests/cluster has the faults that need real processes.
 func TestImpairments(t *testing.T) {
 	longtest.SkipIfShort(t)
-	rows := slices.Concat(slowDisks(), stalledLeaders(), brokenLinks(), lostZones(), slowTogether(), slowestHealthy(), slowThenDead(), pairs())
+	rows := slices.Concat(slowDisks(), stalledLeaders(), brokenLinks(), lostZones(), slowTogether(), slowestHealthy(), slowThenDead(), pairs(),
+		withLeadersTogether(slices.Concat(slowDisks(), stalledLeaders(), brokenLinks())))
 	for _, row := range longtest.Pick(rows[:1], rows) {
 		t.Run(row.name, row.run)
 	}
+}
+
+// withLeadersTogether returns the rows for three nodes, changed so that the planner gathers the leaders.
+func withLeadersTogether(all []impairment) (rows []impairment) {
+	for _, row := range all {
+		if row.zones == "" {
+			row.name, row.together = "together: "+row.name, true
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 func preferZones(zones string, first int) func(*trial) {

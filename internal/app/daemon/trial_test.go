@@ -29,6 +29,8 @@ type impairment struct {
 	zones string
 	// partitions is the number of partitions. The default is trialPartitions.
 	partitions int
+	// together lets the cluster keep its leaders together, as a server does. By default, a trial spreads them.
+	together bool
 	// settings holds pairs of a name and a value.
 	settings []string
 	// prepare, if not nil, runs before the clients start.
@@ -90,13 +92,14 @@ func (row impairment) run(test *testing.T) {
 		}
 		s.tune = func(i int, c *node.Config) {
 			c.Zone, c.DiskReserveBytes, c.Log.SegmentBytes = zones[i:i+1], diskReserve, 2<<20
+			c.Limits.AlwaysSpread = !row.together
 			c.Log.Sync, c.DiskFree = t.members[i].sync, t.members[i].diskFree
 		}
 		for i := range zones {
 			t.boot(i)
 			s.WaitReady(i)
 		}
-		t.awaitBalance()
+		t.awaitBalance(row.together)
 		if row.prepare != nil {
 			row.prepare(t)
 		}
@@ -127,14 +130,18 @@ func (t *trial) boot(i int) {
 	t.members[i].listener.Store(t.servers[i].clients)
 }
 
-// awaitBalance waits until the leaders of the partitions are spread over the nodes, and nothing moves any more.
-func (t *trial) awaitBalance() {
+// awaitBalance waits until the leaders of the partitions are spread over the nodes or together, and nothing moves any more.
+func (t *trial) awaitBalance(together bool) {
+	want := min(t.partitions, len(t.members))
+	if together {
+		want = 1
+	}
 	t.Wait(func() error {
 		t.WaitPlaced()
 		before := t.replicas()
 		elections := t.watch(3 * time.Second)
 		leaders := t.leaders()[1:]
-		if elections > 0 || !slices.Equal(before, t.replicas()) || len(slices.Compact(slices.Sorted(slices.Values(leaders)))) < min(t.partitions, len(t.members)) {
+		if elections > 0 || !slices.Equal(before, t.replicas()) || len(slices.Compact(slices.Sorted(slices.Values(leaders)))) != want {
 			return fmt.Errorf("the leaders are %v after %d elections", leaders, elections)
 		}
 		return nil
@@ -393,10 +400,13 @@ func (t *trial) leaders() (leaders []int) {
 	return leaders
 }
 
-// chiefs returns the meta leader, and another node that leads a partition.
+// chiefs returns the meta leader, and another node. That leads a partition unless the leaders are together.
 func (t *trial) chiefs() (meta, other int) {
 	leaders := t.leaders()
-	return leaders[0], leaders[slices.IndexFunc(leaders, func(i int) bool { return i != leaders[0] })]
+	if at := slices.IndexFunc(leaders, func(i int) bool { return i != leaders[0] }); at >= 0 {
+		return leaders[0], leaders[at]
+	}
+	return leaders[0], t.others(leaders[0])[0]
 }
 
 // replicas returns the number of partitions of which each node has a replica.

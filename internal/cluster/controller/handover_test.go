@@ -36,11 +36,17 @@ type impaired struct {
 }
 
 func runImpaired(t *testing.T, partitions int, test func(t *testing.T, c *impaired)) {
+	runWithLeaders(t, partitions, true, test)
+}
+
+// runWithLeaders is runImpaired for a cluster that spreads its leaders or keeps them together.
+func runWithLeaders(t *testing.T, partitions int, spread bool, test func(t *testing.T, c *impaired)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := &impaired{Cluster: clustertest.New(t, dir, 3, partitions, 1), t: t, groups: partitions + 1}
 		c.Tune = func(i int, cfg *node.Config) {
 			cfg.Timing, cfg.Zone, cfg.DiskReserveBytes = raftgroup.Timing{}, fmt.Sprint("z", i), 1<<30
+			cfg.Limits.AlwaysSpread = spread
 			cfg.Log.Sync = func(*os.File) error {
 				time.Sleep(time.Duration(c.delay[i].Load()))
 				return nil
