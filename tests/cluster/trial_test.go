@@ -66,7 +66,7 @@ func (row impairment) run(test *testing.T) {
 	rng, seed := newRand(test)
 	n := &nemesis.Nemesis{Cluster: row.launch(test), Rng: rng, Replication: 3}
 	t := &trial{Round: round.New(n, "i.", seed), test: test, excused: map[int]bool{}}
-	t.awaitBalance()
+	t.awaitBalance(row.previous)
 	if row.prepare != nil {
 		if err := row.prepare(t); err != nil {
 			test.Fatal(err)
@@ -100,9 +100,14 @@ func (row impairment) launch(t *testing.T) *framework.Cluster {
 	return launchWith(t, o)
 }
 
-// awaitBalance waits until the replicas have stopped moving and each partition has a leader of its own.
-func (t *trial) awaitBalance() {
+// awaitBalance waits until the replicas have stopped moving and each partition has a leader of its own. Three nodes
+// keep their leaders together instead, unless they run the previous release.
+func (t *trial) awaitBalance(previous bool) {
 	const plannerRounds = 3 * time.Second
+	want := trialPartitions
+	if len(t.Members()) <= t.Replication && !previous {
+		want = 1
+	}
 	if err := t.Await(nemesis.RecoverMax, func() error {
 		before := t.replicas()
 		time.Sleep(plannerRounds)
@@ -111,8 +116,8 @@ func (t *trial) awaitBalance() {
 		}
 		leaders := t.Leaders()
 		delete(leaders, metaGroup)
-		if len(slices.Compact(slices.Sorted(maps.Values(leaders)))) < trialPartitions {
-			return fmt.Errorf("the leaders are not balanced: %v", leaders)
+		if len(slices.Compact(slices.Sorted(maps.Values(leaders)))) != want {
+			return fmt.Errorf("the leaders are %v, want them on %d nodes", leaders, want)
 		}
 		return nil
 	}); err != nil {
@@ -228,14 +233,18 @@ func (t *trial) alternate(period time.Duration, inject func() error) error {
 
 const metaGroup = "0"
 
-// leaders returns the meta leader, and another node that leads a partition.
+// leaders returns the meta leader, and another node that leads a partition. If the leaders are together, it moves one.
 func (t *trial) leaders() (meta, other int) {
 	all := t.Leaders()
 	meta = all[metaGroup]
 	for _, i := range all {
 		if i != meta {
-			other = i
+			return meta, i
 		}
+	}
+	other = t.Others(meta)[0]
+	if err := t.do("PARTITION", "LEADER", "1", framework.Name(other)); err != nil {
+		t.test.Fatal(err)
 	}
 	return meta, other
 }

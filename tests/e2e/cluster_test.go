@@ -21,7 +21,8 @@ type trio struct {
 	direct  []*redis.Client // clients of the cluster ports, which do not follow MOVED
 }
 
-// startTrio starts the cluster and waits until every partition has three replicas and a leader.
+// startTrio starts the cluster and waits until every partition has three replicas and a leader. It then spreads the
+// leaders, which the cluster would keep together.
 func startTrio(t *testing.T, ctx context.Context) *trio {
 	k := &trio{}
 	for i := range 3 {
@@ -39,6 +40,11 @@ func startTrio(t *testing.T, ctx context.Context) *trio {
 		k.direct = append(k.direct, client(t, s.ClusterListen))
 	}
 	k.until(t, ctx, "every partition is on three nodes", func() error { return k.placed(ctx) })
+	for i := 1; i < len(k.servers); i++ {
+		k.until(t, ctx, "the leaders are spread", func() error {
+			return k.main[0].Do(ctx, "PARTITION", "LEADER", i+1, fmt.Sprint("n", i)).Err()
+		})
+	}
 	return k
 }
 

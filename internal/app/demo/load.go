@@ -14,8 +14,8 @@ import (
 	"kahuna/internal/base/clock"
 )
 
-// loadPartitions is the number of partitions of a new cluster with a workload, so that every node
-// leads some.
+// loadPartitions is the number of partitions of a new cluster with a workload, so that the console
+// has several to show.
 const loadPartitions = 8
 
 // actor is one client of the workload. It ignores failed commands, because the user may kill

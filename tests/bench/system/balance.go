@@ -16,10 +16,10 @@ const (
 	balancePoll       = 250 * time.Millisecond
 )
 
-// Balance waits until every partition of a Kahuna cluster has its replicas, no node leads more than
-// its share, and that layout has lasted for the given time.
+// Balance waits until every partition of a Kahuna cluster has its replicas, the leaders are even or
+// together, and that layout has lasted for the given time.
 func (i *Instance) Balance(ctx context.Context, stable time.Duration) (Layout, error) {
-	return i.awaitLayout(ctx, stable, func(l Layout) bool { return l.balanced(len(i.Addrs)) })
+	return i.awaitLayout(ctx, stable, func(l Layout) bool { return l.balanced(len(i.Addrs)) || l.together(i.clusterSize()) })
 }
 
 // Placed waits until every partition of a Kahuna cluster has its replicas and a leader.
@@ -84,6 +84,18 @@ func (l Layout) balanced(nodes int) bool {
 		led[p.Leader]++
 	}
 	return slices.Max(led) <= l.share(nodes)
+}
+
+// together reports whether each cluster has one leader, and so few nodes that the server keeps its leaders together.
+func (l Layout) together(clusterSize int) bool {
+	leaders := map[int]int{l.MetaLeader / clusterSize: l.MetaLeader} // By cluster.
+	for _, p := range l.Partitions {
+		if leader, known := leaders[p.Leader/clusterSize]; known && leader != p.Leader {
+			return false
+		}
+		leaders[p.Leader/clusterSize] = p.Leader
+	}
+	return clusterSize <= replicationFactor
 }
 
 // Leaders returns the number of nodes that lead a partition.

@@ -132,3 +132,25 @@ func TestBalanceWaitsForEvenLeaders(t *testing.T) {
 		t.Errorf("got %s, %v", l, err)
 	}
 }
+
+func TestLeadersTogether(t *testing.T) {
+	for name, test := range map[string]struct {
+		clusterSize, meta int
+		leaders           []int
+		want              bool
+	}{
+		"one leader":               {3, 1, []int{1, 1, 1}, true},
+		"another meta leader":      {3, 0, []int{1, 1, 1}, false},
+		"two leaders":              {3, 1, []int{1, 1, 2}, false},
+		"more nodes than replicas": {5, 1, []int{1, 1, 1}, false},
+		"two clusters":             {3, 4, []int{0, 0, 4, 4}, true},
+	} {
+		l := Layout{MetaLeader: test.meta}
+		for _, leader := range test.leaders {
+			l.Partitions = append(l.Partitions, Partition{Leader: leader})
+		}
+		if got := l.together(test.clusterSize); got != test.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

@@ -38,7 +38,7 @@ func newCacheWorld(t *testing.T) *cacheWorld {
 	w := &cacheWorld{t: t, acked: map[string][]ackedValue{}}
 	dir := t.TempDir()
 	for i := range 3 {
-		flags := []string{"--partitions", "4"}
+		flags := []string{"--node-name", "n" + strconv.Itoa(i), "--partitions", "4"}
 		if i > 0 {
 			flags = append(flags, "--join", w.nodes[0].Peer)
 		}
@@ -50,7 +50,22 @@ func newCacheWorld(t *testing.T) *cacheWorld {
 		w.nodes = append(w.nodes, p)
 	}
 	w.placed()
+	w.lead("2", "n1")
+	w.lead("3", "n2")
 	return w
+}
+
+// lead moves the leadership of a partition away from the first node, where the cluster would keep all of them.
+func (w *cacheWorld) lead(partition, node string) {
+	c := w.client(0, nil)
+	defer c.Close()
+	var err error
+	for until := time.Now().Add(time.Minute); time.Now().Before(until); <-time.After(50 * time.Millisecond) {
+		if err = c.Do(w.t.Context(), c.B().Arbitrary("PARTITION", "LEADER", partition, node).Build()).Error(); err == nil {
+			return
+		}
+	}
+	w.t.Fatalf("cannot move the leader of partition %s to %s: %v", partition, node, err)
 }
 
 // placed waits until every partition has its replicas on all nodes.
