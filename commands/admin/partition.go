@@ -18,11 +18,12 @@ import (
 
 func partitionRow() command.Row {
 	return operatorRow("partition", "Manage partitions. Partition 0 is the meta group, which stores the cluster's metadata.", []command.Row{
-		{Name: "list", Arity: 2, Parse: parsePartitionList, Summary: "List partitions with their key range, leader and assigned replicas."},
+		{Name: "list", Arity: 2, Parse: parsePartitionList, Summary: "List partitions with their key range, leader and assigned replicas. " +
+			"If every node holds every partition, one node usually leads them all, which is faster."},
 		{Name: "info", Arity: 3, Syntax: "partition", Parse: parsePartitionInfo,
 			Summary: "Describe one partition, with the state of each replica as the leader sees it."},
 		{Name: "leader", Arity: 4, Audit: command.AuditArgs, Syntax: "partition node", Parse: parsePartitionLeader,
-			Summary: "Transfer leadership to a node that has a replica. The cluster may move it again to balance leaders."},
+			Summary: "Transfer leadership to a node that has a replica. The cluster may move it again to gather or balance leaders."},
 		{Name: "move", Arity: 7, Audit: command.AuditArgs, Syntax: "partition FROM node TO node", Parse: parsePartitionMove,
 			Summary: "Move a replica from one node to another."},
 		{Name: "split", Arity: -3, Audit: command.AuditArgs, Syntax: "partition [AT slot|key]", Parse: parsePartitionSplit,
