@@ -300,7 +300,8 @@ func (k *trio) replace(t *testing.T, ctx context.Context, by, gone int) {
 	}
 	s := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: []string{"--node-name", "n9", "--join", peer}})
 	fresh := client(t, s.Listen)
-	k.until(t, ctx, "the new node has replicas", func() error {
+	k.until(t, ctx, "the new node may lead", func() error { return fresh.Do(ctx, "PARTITION", "LEADER", 1, "n9").Err() })
+	k.until(t, ctx, "the new node leads", func() error {
 		node, err := fresh.Do(ctx, "NODE", "INFO", "n9").Result()
 		if err == nil && len(node.(map[any]any)["partitions-led"].([]any)) == 0 {
 			err = fmt.Errorf("%v", node)
