@@ -108,6 +108,7 @@ func newOperatorRun(t *testing.T, dir string, seed uint64) *operatorRun {
 // replica takes seconds.
 func (o *operatorRun) configureNode(i int, cfg *node.Config) {
 	cfg.Replication, cfg.KeepLeaders = 3, false
+	cfg.Limits.AlwaysSpread = false // The leaders gather and spread as the cluster shrinks and grows.
 	cfg.Timing = raftgroup.Timing{TrailingLogs: cfg.Timing.TrailingLogs}
 	cfg.Limits.DeadAfter, cfg.Limits.CopyBytesPerSec = deadAfter, 64<<10
 	m := o.members[i]
