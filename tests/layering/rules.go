@@ -71,7 +71,8 @@ var layers = []layer{
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},
 	{packages: []string{"raftgroup"}},
-	{packages: in(base, "clock/backoff")},
+	{packages: in(base, "bundle")},
+	{packages: in(base, "clock/backoff", "round")},
 	{packages: in(base, "clock")},
 	// The layers below are functions of the log.
 	{packages: in(cluster, "placement"), deterministic: true},
