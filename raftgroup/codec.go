@@ -31,6 +31,8 @@ const (
 	kindConfirm byte = 0x06 // no group; a list of group (4 bytes), term (8 bytes)
 	// Late copy: it names a term, and at most postpones an election by one heartbeat timeout.
 	kindHeartbeats byte = 0x07 // no group; the sender's header, then the same list
+	// Late copy: its parts are appends. See package bundle.
+	kindBundle byte = 0x08 // no group; a message of package bundle
 )
 
 // A response starts with a status byte, followed by the fields or by the error text.

@@ -13,7 +13,6 @@ import (
 type groupTransport struct {
 	*transport
 	g       *Group
-	speeds  followerSpeeds
 	flights flightTable
 	ballot  ballot
 	// resending is set while resend is scheduled or running.

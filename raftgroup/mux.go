@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/bundle"
 	"kahuna/internal/base/codec"
 )
 
@@ -51,6 +52,13 @@ type mux struct {
 	heartbeats *heartbeatBatcher
 	limiter    *rate.Limiter // limiter is shared by all outgoing snapshots.
 	losses     lossWarnings
+	speeds     nodeSpeeds
+	// See bundles.go.
+	bundles     *bundle.Sender
+	parts       *bundle.Receiver
+	stopBundles context.CancelFunc
+	expectSync  func(groups []uint32)
+	mayBundle   func() bool
 
 	mu     sync.Mutex
 	groups map[uint32]*transport
@@ -64,11 +72,13 @@ type mux struct {
 func newMux(net Network, heartbeat time.Duration, answer func([]termQuery) []bool) *mux {
 	m := &mux{
 		net: net, confirmTerms: answer, limiter: newLimiter(0), groups: map[uint32]*transport{},
-		sending: map[raft.ServerAddress]int{}, losses: lossWarnings{logger: zerolog.Nop()},
+		sending: map[raft.ServerAddress]int{}, losses: lossWarnings{logger: zerolog.Nop()}, speeds: nodeSpeeds{by: map[string]*nodeSpeed{}},
 		callTimeout: callTimeout, idleTimeout: streamIdleTimeout, installTimeout: installTimeout, fresh: heartbeat * 2 / 5,
 	}
 	m.heartbeats = &heartbeatBatcher{gap: heartbeat * 3 / 10, timeout: heartbeat,
 		send: m.sendHeartbeats, senders: taskgroup.NewStopper(context.Background()), peers: map[string]*peerHeartbeats{}}
+	m.expectSync, m.mayBundle = func([]uint32) {}, func() bool { return false }
+	m.serveBundles()
 	net.Serve(m)
 	return m
 }
@@ -137,6 +147,9 @@ func (m *mux) Close() {
 		t.Close()
 	}
 	m.heartbeats.senders.Stop()
+	m.stopBundles()
+	m.bundles.Wait()
+	m.parts.Wait()
 }
 
 func (m *mux) transports() []*transport {
@@ -202,11 +215,18 @@ func (m *mux) HandleCall(ctx context.Context, request []byte) ([]byte, error) {
 	if len(request) > 0 && request[0] == kindHeartbeats {
 		return m.handleHeartbeats(request[1:]), nil
 	}
+	if len(request) > 0 && request[0] == kindBundle {
+		return m.handleBundle(ctx, request[1:]), nil
+	}
+	return m.handleGroupCall(ctx, request), nil
+}
+
+func (m *mux) handleGroupCall(ctx context.Context, request []byte) []byte {
 	t, command, err := m.route(request, false)
 	if err != nil {
-		return encodeError(err), nil
+		return encodeError(err)
 	}
-	return encodeResponse(t.handle(ctx, command)), nil
+	return encodeResponse(t.handle(ctx, command))
 }
 
 func (m *mux) handleConfirm(b []byte) []byte {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/bundle"
 )
 
 // transport implements raft.Transport for one group. Incoming requests pass through a queue with
@@ -24,6 +25,7 @@ type transport struct {
 	queue     chan *inbound
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	followers followerTracker
+	speeds    followerSpeeds
 	// elector is nil until Raft runs.
 	elector atomic.Pointer[elector]
 	// voteRequest is the vote request that is being passed to Raft, or nil.
@@ -47,7 +49,7 @@ func newTransport(m *mux, group uint32, g replicaState) *transport {
 	t := &transport{
 		mux: m, group: group, state: g,
 		consumer: make(chan raft.RPC), queue: make(chan *inbound, inboundQueueMax),
-		followers: followerTracker{fresh: m.fresh},
+		followers: followerTracker{fresh: m.fresh}, speeds: followerSpeeds{node: &m.speeds, by: map[string]*speed{}},
 	}
 	t.tasks = taskgroup.NewStopper(context.Background())
 	t.ctx = t.tasks.Context()
@@ -197,7 +199,10 @@ func (t *transport) call(ctx context.Context, kind byte, to raft.ServerAddress, 
 	defer t.mux.addSending(to, -len(request))
 	ctx, cancel := context.WithTimeout(ctx, t.mux.callTimeout+extra+TransferTime(t.mux.addSending(to, len(request))))
 	defer cancel()
-	response, err := t.mux.net.Call(ctx, string(to), request)
+	response, err := t.reservationFor(to, req).Call(ctx, string(to), request)
+	if errors.Is(err, bundle.ErrAlone) {
+		response, err = t.mux.net.Call(ctx, string(to), request)
+	}
 	if err != nil {
 		return err
 	}

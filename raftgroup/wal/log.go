@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"kahuna/internal/base/async/notify"
 	"kahuna/internal/base/yield"
@@ -50,6 +51,9 @@ type Log struct {
 	// must wake it.
 	watermarkCurrent bool
 	stats            Stats
+	// expected has the groups whose calls the writer waits for, until gathering fires. See Expect.
+	expected  map[uint32]bool
+	gathering *time.Timer
 
 	// Only the writer uses these fields.
 	seq     uint64 // sequence of the next batch
@@ -70,6 +74,7 @@ func newLog(o Options, m *watermarkFile) *Log {
 		o:              o,
 		reserve:        min(o.SegmentBytes/8, reserveMaxBytes),
 		groups:         map[uint32]*Group{},
+		expected:       map[uint32]bool{},
 		cache:          cache{maxBytes: o.CacheBytes},
 		watermark:      m,
 		kick:           make(chan struct{}, 1),
@@ -159,7 +164,7 @@ func (l *Log) begin(size int) (*batch, error) {
 func (l *Log) end(b *batch) {
 	o := &b.ops[len(b.ops)-1]
 	o.g.queued(o)
-	l.work.Signal()
+	l.arrived(o.g.id)
 	l.mu.Unlock()
 }
 

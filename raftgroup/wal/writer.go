@@ -40,7 +40,8 @@ func (l *Log) take() (*batch, bool) {
 		switch {
 		case l.fatal != nil:
 			return nil, false
-		case len(l.queue) > 0 && len(l.queue[0].ops) > 0:
+		case len(l.expected) > 0 && !l.stopping: // See Expect.
+		case l.hasBatch():
 			b := l.queue[0]
 			l.queue[0] = nil
 			l.queue = l.queue[1:]
