@@ -49,3 +49,11 @@ func WithoutTrailingReads(ops []Op) []Op {
 func isLockOrLease(n Name) bool {
 	return n.Space == SpaceLock || n.Space == SpaceHold || n.Space == SpaceLease || n.Space == SpaceAttach || n.IsBarrier()
 }
+
+// Renews reports whether an operation renews a lock or a lease, by itself or in a transaction.
+func Renews(o Op) bool {
+	if m := MultiOf(o); m != nil {
+		return slices.ContainsFunc(m.Ops, Renews)
+	}
+	return o.Kind() == KindLeaseRenew || o.Kind() == KindLockRenew || o.Kind() == KindLockExtend
+}

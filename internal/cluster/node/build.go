@@ -45,7 +45,7 @@ func (n *Node) buildRouting(ctx context.Context) {
 			return len(replicas.GroupMembers(ctx, n.endpoint, node, partitionID)) > 0
 		},
 	})
-	n.groups = n.newGroups(id, table)
+	n.groups, n.rounds = n.newGroups(id, table), partition.NewRounds()
 	cfg.Router.HeartbeatTimeout = cfg.Timing.HeartbeatTimeout
 	n.router = router.New(ctx, cfg.Router, router.Deps{
 		Endpoint: n.endpoint, Timestamps: n.tso, Table: table, MergedInto: n.set.Subsumer, CheckDisk: n.checkDisk,
@@ -65,6 +65,8 @@ func (n *Node) newGroups(id string, table *router.Table) partition.Groups {
 		NodeID: id, Network: n.endpoint.Raft(), Logger: n.cfg.Logger, Timing: n.cfg.Timing, Piggyback: piggyback,
 		SnapshotBytesPerSec: n.cfg.Limits.CopyBytesPerSec,
 		Logs:                func(id uint32) raftgroup.LogStore { return n.log.Group(id) },
+		ExpectSync:          n.log.Expect,
+		MayBundle:           func() bool { return table.Version().Get() >= op.V10 },
 		// The meta group is small, and a node needs it to serve even reads.
 		AdmitEntries: func(id uint32, bytes int) error {
 			if id == fsm.Meta {

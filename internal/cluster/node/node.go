@@ -47,6 +47,7 @@ type Node struct {
 	caches   *fsm.Caches
 	endpoint *rpc.Endpoint
 	groups   partition.Groups
+	rounds   *partition.Rounds
 	set      replicas.Set
 	metrics  partition.Metrics
 
@@ -180,6 +181,7 @@ func (n *Node) Close() error {
 	n.invalidation.Close()
 	n.endpoint.Close()
 	err := n.replicas.Close()
+	n.rounds.Close()
 	n.checker.Close()
 	n.waits.Close()
 	n.router.Close()

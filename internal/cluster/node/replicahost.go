@@ -26,7 +26,8 @@ func (h replicaHost) config(id uint32) partition.Config {
 	}
 	cfg.Limits.Waiters = h.waiters
 	if id != fsm.Meta { // The TSO depends on the meta group, so its entries have no timestamps.
-		cfg.Timestamps, cfg.Limits.Caches, cfg.Limits.Prefetch = n.router, n.caches, h.prefetch
+		cfg.Timestamps, cfg.Rounds = n.router, n.rounds
+		cfg.Limits.Caches, cfg.Limits.Prefetch = n.caches, h.prefetch
 		// Reads of metadata must not queue behind those of clients.
 		cfg.Limits.Reads, cfg.Limits.Gate, cfg.Limits.GateWait = h.reads, n.cfg.Gate, n.router.GateWait()
 	}

@@ -40,6 +40,8 @@ type Group interface {
 // Groups opens the groups of a node. Close closes all of them.
 type Groups interface {
 	Open(cfg raftgroup.GroupConfig) (Group, error)
+	// Expect is raftgroup.Host.Expect.
+	Expect(groups []uint32)
 	Close() error
 }
 

@@ -52,7 +52,7 @@ const (
 // work holds the counters of a replica, or their rates. Times are in seconds.
 type work struct{ ops, writes, applying, backlog float64 }
 
-// backlogMeter measures Load.Backlog. Only the propose goroutine uses it.
+// backlogMeter measures Load.Backlog. It includes the time for which the round waits for other partitions.
 type backlogMeter struct {
 	began      time.Duration // when the last entry was taken from the queue
 	ops, bytes int           // of that entry

@@ -123,26 +123,3 @@ func TestReadDuringATimestampRequest(t *testing.T) {
 		})
 	}
 }
-
-// While the oracle does not respond, only a bounded number of entries and bytes leave the queue.
-func TestOverlapIsBounded(t *testing.T) {
-	for bytes, want := range map[int]int32{1: requestsMax, overlapBytesMax: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			var o requestOverlap
-			var requests atomic.Int32
-			respond := make(chan struct{})
-			go func() {
-				for range 2 * requestsMax {
-					o.run(bytes, func() { requests.Add(1); <-respond }, func() {})
-				}
-				o.drain()
-			}()
-			time.Sleep(time.Second)
-			if n := requests.Load(); n != want {
-				t.Errorf("%d entries of %d bytes wait, want %d", n, bytes, want)
-			}
-			close(respond)
-			time.Sleep(time.Minute)
-		})
-	}
-}

@@ -9,10 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kahuna/internal/base/clock"
+	"kahuna/internal/base/round"
 	"kahuna/internal/cluster/partition/keyqueue"
 	"kahuna/internal/cluster/partition/proposal"
-	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 	"kahuna/raftgroup"
@@ -20,14 +19,15 @@ import (
 
 // proposer turns queued request batches into log entries and delivers their results. An entry takes these steps:
 //
-//  1. The propose goroutine waits for the appendGate, and takes batches from the queue. Requests that
-//     arrive while the gate is closed thus share the next entry, with its sync and its messages.
-//  2. It makes a draft, which fixes the entry's place in the log. The draft registers with maxReadTimestamp
+//  1. When the queue has batches and the appendGate is open, the partition joins the node's next round (Rounds). Requests
+//     that arrive while the gate is closed thus share the next entry, with its sync and its messages.
+//  2. The round makes a draft, which fixes the entry's place in the log. The draft registers with maxReadTimestamp
 //     and gets a ticket, which identifies it there until it has ended.
-//  3. The draft gets its timestamps from the oracle. If the oracle is distant, requestOverlap lets the next
-//     drafts send their requests meanwhile, so that a round trip does not limit the rate of entries.
-//  4. maxReadTimestamp admits these timestamps. If it refuses them, the draft returns to step 3.
-//  5. proposeDraft encodes the batches that have not been withdrawn, closes the gate, and gives the entry to Raft.
+//  3. The round gets the timestamps of all its drafts from the oracle. If the oracle is distant, the next rounds
+//     send their requests meanwhile, so that a round trip does not limit the rate of entries.
+//  4. maxReadTimestamp admits these timestamps. If it refuses them, the draft requests others by itself.
+//  5. proposeDraft encodes the batches that have not been withdrawn, and gives the entry to Raft. That can block, so
+//     steps 4 and 5 run on the partition's own propose goroutine.
 //  6. The complete goroutine waits for the entries in log order. It ends each ticket and delivers the results.
 //
 // Invariants:
@@ -42,9 +42,16 @@ type proposer struct {
 	*core
 	queue     *proposal.Queue
 	latches   *keyqueue.Latches
+	rounds    *Rounds
 	appending appendGate
-	entries   chan entry // entries in flight, oldest first
-	inDoubt   inDoubtTracker
+	// turn is the partition's unfinished turn in a round, or nil.
+	turn atomic.Pointer[round.Turn]
+	// drafting is held from taking batches until their draft is in drafts. It also guards backlog.
+	drafting sync.Mutex
+	backlog  backlogMeter
+	drafts   chan *draft // oldest first; the gate keeps it from filling
+	entries  chan entry  // entries in flight, oldest first
+	inDoubt  inDoubtTracker
 	// resolving counts the goroutines that wait for the outcome of an in-doubt entry.
 	resolving sync.WaitGroup
 	// annotate adds what only the leader knows to the results of a request batch.
@@ -53,8 +60,7 @@ type proposer struct {
 	// lastProposed is the time.Duration on the monotonic clock at which the last entry was proposed.
 	lastProposed atomic.Int64
 
-	overlap requestOverlap
-	// Only proposeDraft uses these, for one entry at a time; see deferExpiries.
+	// Only the propose goroutine uses these; see deferExpiries.
 	oracleFailed bool
 	expiriesFrom time.Duration
 }
@@ -68,11 +74,13 @@ type draft struct {
 	count  int         // how many timestamps it needs
 	// distant is set if the timestamps take a slow link.
 	distant bool
-	// first is the first timestamp, which was allocated between asked and received, or 0.
-	first           op.Timestamp
-	asked, received time.Time
-	answers         guard.Answers // that came with these timestamps
-	err             error
+	// spacing is the least time until the next draft, if the quorum is distant.
+	spacing time.Duration
+	asked   time.Time // before the timestamps were allocated
+	// The draft waits for the request of its round. Unless the fast path has served it, its timestamps begin at offset there.
+	request *timestampRequest
+	offset  int
+	allocation
 }
 
 // entry is a log entry in flight, with its request batches.
@@ -94,56 +102,82 @@ func (pr *proposer) submit(p *proposal.Pending) error {
 	return pr.latches.Admit(p)
 }
 
-// propose turns queued batches into log entries until the queue is stopped.
-func (pr *proposer) propose() {
-	defer close(pr.entries)
-	defer pr.overlap.drain()
-	var backlog backlogMeter
-	for {
-		pr.appending.wait()
-		ops, bytes := pr.queue.Size()
-		pr.stats.backlog.Add(int64(backlog.waited(ops, bytes, pr.cfg.Clock.Mono())))
-		taken := pr.queue.Take()
-		if len(taken) == 0 {
-			return
-		}
-		backlog.taken(taken, pr.cfg.Clock.Mono())
-		d := pr.newDraft(taken)
-		if d.distant {
-			pr.proposeOverlapping(d)
-			continue
-		}
-		pr.overlap.drain()
-		if d.ticket != 0 && d.first == 0 {
-			pr.requestTimestamps(&d)
-		}
-		if spacing := pr.proposeDraft(&d); spacing > 0 {
-			clock.Pause(pr.ctx, spacing)
-		}
+// offer lets the partition join the next round, if its gate is open.
+func (pr *proposer) offer(renews bool) {
+	if pr.appending.isOpen() {
+		pr.rounds.scheduler.Add(pr, renews)
 	}
 }
 
-func (pr *proposer) proposeOverlapping(d draft) {
-	pr.overlap.run(d.bytes, func() { pr.requestTimestamps(&d) }, func() { pr.proposeDraft(&d) })
+// gateOpened lets the partition join the next round before it ends the turn for which that round may wait. It does so
+// also with an empty queue, because the round then ends the measurement of the backlog.
+func (pr *proposer) gateOpened() {
+	pr.rounds.scheduler.Add(pr, pr.queue.Renews())
+	pr.turn.Swap(nil).End()
 }
 
+// draft adds the partition's next entry to a round, if it has one. It returns the number of requests of clients in it.
+func (pr *proposer) draft(req *timestampRequest) (requests int) {
+	pr.drafting.Lock()
+	defer pr.drafting.Unlock()
+	if !pr.appending.isOpen() {
+		return 0
+	}
+	now := pr.cfg.Clock.Mono()
+	ops, bytes := pr.queue.Size()
+	pr.stats.backlog.Add(int64(pr.backlog.waited(ops, bytes, now)))
+	taken := pr.queue.Take()
+	pr.backlog.taken(taken, now)
+	if len(taken) == 0 {
+		return 0
+	}
+	for _, p := range taken {
+		if p.OnDone == nil { // otherwise the replica itself submitted it
+			requests++
+		}
+	}
+	d := pr.newDraft(taken)
+	d.request, d.offset = req, req.count
+	if d.needsOracle() {
+		req.notice.Append(newNotice(taken), req.count)
+		req.count += d.count
+		req.distant = req.distant || d.distant
+	}
+	if d.err == nil {
+		req.entries = append(req.entries, roundEntry{pr, d.spacing > 0})
+	}
+	pr.appending.drafted(d.distant, d.bytes)
+	pr.drafts <- d
+	return requests
+}
+
+func (d *draft) needsOracle() bool { return d.ticket != 0 && d.first == 0 }
+
 // newDraft registers an entry as in flight, and takes its timestamps if the fast path has them.
-func (pr *proposer) newDraft(taken []*proposal.Pending) draft {
-	d := draft{taken: taken, term: pr.term.Load(), asked: time.Now()}
+func (pr *proposer) newDraft(taken []*proposal.Pending) *draft {
+	d := &draft{taken: taken, term: pr.term.Load(), asked: time.Now()}
 	d.received = d.asked
 	if d.term == 0 {
 		d.err = ErrNotLeader
-	}
-	if d.err != nil || pr.cfg.Timestamps == nil {
 		return d
 	}
-	for _, p := range taken {
+	if pr.cfg.Timestamps != nil {
+		pr.register(d)
+	}
+	if !d.distant { // Otherwise the requests for timestamps space the entries.
+		d.spacing = pr.group.ProposalSpacing()
+	}
+	return d
+}
+
+func (pr *proposer) register(d *draft) {
+	for _, p := range d.taken {
 		d.count += p.Timestamps()
 		d.bytes += len(p.Encoded)
 	}
 	writes := writeSet{all: true} // Reads use it only if the partition splits meanwhile.
 	if !pr.machine.Whole() {
-		writes = newWriteSet(taken)
+		writes = newWriteSet(d.taken)
 	}
 	d.ticket = pr.maxRead.register(writes)
 	first, ok := pr.cfg.Host.LocalTimestamps(pr.leaderEpoch(d.term), d.count)
@@ -151,43 +185,62 @@ func (pr *proposer) newDraft(taken []*proposal.Pending) draft {
 		d.first, d.received = first, time.Now()
 	}
 	d.distant = !ok && !pr.cfg.Host.OracleIsNear()
-	return d
 }
 
-func (pr *proposer) requestTimestamps(d *draft) {
-	first, answers, err := pr.cfg.Timestamps.NextForEntry(pr.ctx, d.count, newNotice(d.taken))
-	d.first, d.answers, d.received = first, answers, time.Now()
-	if err != nil {
-		d.err = errors.Join(ErrNoTimestamp, err)
+// propose proposes the drafts in order until the replica closes.
+func (pr *proposer) propose() {
+	defer close(pr.entries)
+	for pr.ctx.Err() == nil {
+		select {
+		case d := <-pr.drafts:
+			pr.proposeDraft(d)
+		case <-pr.ctx.Done():
+		}
+	}
+	pr.drafting.Lock() // The queue has been stopped, so no later round makes a draft.
+	defer pr.drafting.Unlock()
+	for len(pr.drafts) > 0 {
+		pr.drop(<-pr.drafts, context.Cause(pr.ctx))
 	}
 }
 
-// proposeDraft proposes an entry or fails its batches. All earlier drafts must be done. It returns how
-// long the next entry waits at least.
-func (pr *proposer) proposeDraft(d *draft) (spacing time.Duration) {
+// proposeDraft proposes an entry or fails its batches.
+func (pr *proposer) proposeDraft(d *draft) {
+	select {
+	case <-d.request.done:
+	case <-pr.ctx.Done():
+		pr.drop(d, context.Cause(pr.ctx))
+		return
+	}
+	if d.needsOracle() {
+		d.allocation = d.request.allocation
+		d.first += op.Timestamp(d.offset)
+	}
 	for d.err == nil && d.ticket != 0 && !pr.maxRead.admit(d.ticket, d.first, d.count) {
-		pr.overlap.reordered.Store(true)
-		pr.requestTimestamps(d)
+		pr.appending.reordered()
+		d.allocation = allocate(pr.ctx, pr.cfg.Timestamps, d.count, newNotice(d.taken))
 	}
 	if d.err != nil {
-		pr.oracleFailed = pr.oracleFailed || errors.Is(d.err, ErrNoTimestamp)
-		pr.maxRead.end(d.ticket)
-		pr.queue.Forget(d.taken)
-		fail(d.taken, d.err)
-		return 0
+		pr.drop(d, d.err)
+		return
 	}
 	e := pr.buildEntry(d)
-	if !d.distant { // Otherwise the requests for timestamps space the entries.
-		spacing = pr.group.ProposalSpacing()
-	}
-	pr.appending.begin(e.data, d.distant || spacing > 0)
+	pr.appending.proposed(e.data, d.distant || d.spacing > 0, d.spacing)
 	e.raft = pr.group.Propose(e.data)
 	pr.lastProposed.Store(int64(e.proposed))
 	for _, p := range e.batches {
 		pr.cfg.Observer.Proposed(p.Ops, d.first+op.Timestamp(d.count)-1)
 	}
 	pr.entries <- e
-	return spacing
+}
+
+// drop fails the batches of a draft that Raft has never had.
+func (pr *proposer) drop(d *draft, err error) {
+	pr.oracleFailed = pr.oracleFailed || errors.Is(err, ErrNoTimestamp)
+	pr.maxRead.end(d.ticket)
+	pr.queue.Forget(d.taken)
+	fail(d.taken, err)
+	pr.appending.dropped()
 }
 
 // overlapOps is the backlog from which the next entry is replicated while the previous one is

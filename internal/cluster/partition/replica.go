@@ -42,6 +42,8 @@ type Config struct {
 	Clock  clock.Clock
 	// Timestamps is nil for the meta group, whose operations have no timestamps.
 	Timestamps TimestampSource
+	// Rounds drafts the entries of the node's partitions. If it is nil, the replica has rounds of its own.
+	Rounds *Rounds
 	// Version is the cluster version as this node knows it. Nil means version 1.
 	Version *clusterversion.Tracker
 	// Pace lengthens the timeouts that wait for writes. It may be nil.
@@ -128,7 +130,7 @@ func Open(cfg Config) (*Replica, error) {
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
 	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
-	queue := proposal.NewQueue(cfg.Limits.Limits)
+	queue := proposal.NewQueue(cfg.Limits.Limits, r.proposer.offer)
 	confirm := func(ctx context.Context) error { return r.confirmLeadership(ctx, Confirmer{}) }
 	r.locks = locktable.New(locktable.Deps{
 		Ctx: r.ctx, Running: &r.running, Clock: cfg.Clock, Store: cfg.Store, Machine: machine, Queue: queue,
@@ -146,9 +148,14 @@ func Open(cfg Config) (*Replica, error) {
 		core:      &r.core,
 		queue:     queue,
 		latches:   latches,
-		appending: newAppendGate(),
+		rounds:    cfg.Rounds,
+		appending: appendGate{onOpen: r.proposer.gateOpened},
+		drafts:    make(chan *draft, draftsMax),
 		entries:   make(chan entry, raftgroup.InFlightMax),
 		annotate:  r.locks.Annotate,
+	}
+	if cfg.Rounds == nil {
+		r.proposer.rounds = NewRounds()
 	}
 	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate, fetcher: newTimestampFetcher(r.ctx, cfg.Timestamps)}
 	machine.Observe(r.observe)
@@ -240,6 +247,9 @@ func (r *Replica) close(reason error) error {
 	err := r.group.Close()
 	r.running.Wait()
 	r.reader.fetcher.workers.Wait()
+	if r.cfg.Rounds == nil {
+		r.proposer.rounds.Close()
+	}
 	return err
 }
 

@@ -125,6 +125,8 @@ type groups struct {
 
 func (g groups) Close() error { return nil }
 
+func (g groups) Expect([]uint32) {}
+
 func (g groups) Open(cfg raftgroup.GroupConfig) (partition.Group, error) {
 	return g.f.open(g.node, cfg), nil
 }

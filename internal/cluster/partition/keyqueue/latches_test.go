@@ -52,7 +52,7 @@ func withTable(t *testing.T, test func(t *testing.T, l *table)) {
 		ctx, stop := context.WithCancelCause(t.Context())
 		defer stop(nil)
 		l := &table{t: t, stop: stop}
-		queue := proposal.NewQueue(proposal.Limits{QueueOps: 100, QueueBytes: 1 << 20, EntryOps: 100, EntryBytes: 1 << 20})
+		queue := proposal.NewQueue(proposal.Limits{QueueOps: 100, QueueBytes: 1 << 20, EntryOps: 100, EntryBytes: 1 << 20}, func(bool) {})
 		l.Latches = NewLatches(Deps{Ctx: ctx, Machine: machine, Queue: queue, Leads: func() bool { return !l.deposed.Load() },
 			Locks: NewPessimisticLocks(ctx, &manualClock{}), WritersWait: func() bool { return !l.writersPass }})
 		test(t, l)

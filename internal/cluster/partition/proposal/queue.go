@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync"
 
-	"kahuna/internal/base/yield"
 	"kahuna/internal/op"
 )
 
@@ -22,23 +21,20 @@ type Limits struct {
 // A connection has one batch at a time, so overtaking never reorders its commands.
 type Queue struct {
 	limits           Limits
+	onReady          func(renews bool)
 	mu               sync.Mutex
-	arrived          *sync.Cond
 	urgent, ordinary list
 	// ordinarySkipped is set if the urgent batches of the last entry left no room for an ordinary one.
 	ordinarySkipped bool
 	taken           [][]*Pending // the batches of each entry in flight
 	holds           int          // number of Hold calls without a Release
-	batcher         yield.Batcher
-	stopped         error // what Put returns after Stop; nil before
+	renews          bool         // whether a renewal may be queued
+	stopped         error        // what Put returns after Stop; nil before
 }
 
-// NewQueue returns an empty queue.
-func NewQueue(l Limits) *Queue {
-	q := &Queue{limits: l}
-	q.arrived = sync.NewCond(&q.mu)
-	return q
-}
+// NewQueue returns an empty queue. It calls onReady when Take gets something to return, and when a renewal arrives. The
+// function gets the result of Renews, and must not call the queue.
+func NewQueue(l Limits, onReady func(renews bool)) *Queue { return &Queue{limits: l, onReady: onReady} }
 
 // Put appends a request, unless the queue is full or stopped.
 func (q *Queue) Put(p *Pending) error {
@@ -55,12 +51,17 @@ func (q *Queue) Put(p *Pending) error {
 	if q.first(l) != nil && !l.size.plus(sizeOf(p)).within(size{q.limits.QueueOps, q.limits.QueueBytes}) {
 		return ErrQueueFull
 	}
+	renews := p.Urgent && slices.ContainsFunc(p.Ops, op.Renews)
+	isNews := q.empty() || renews && !q.renews
 	l.push(p)
-	q.arrived.Signal()
+	q.renews = q.renews || renews
+	if isNews && q.holds == 0 {
+		q.onReady(q.renews)
+	}
 	return nil
 }
 
-// Hold keeps Take from returning until Release, so that several batches can go into the same entry.
+// Hold keeps Take from returning batches until Release, so that several batches can go into the same entry.
 // It must be brief.
 func (q *Queue) Hold() {
 	q.mu.Lock()
@@ -73,42 +74,35 @@ func (q *Queue) Release() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.holds--
-	if q.holds == 0 {
-		q.arrived.Signal()
+	if q.holds == 0 && !q.empty() {
+		q.onReady(q.renews)
 	}
 }
 
-// gatherYields is how often the proposer yields before it takes the queued batches. Connections
-// with a command ready can queue it in the meantime and share the entry, which lowers the CPU cost
-// per write. Yielding costs nothing if no other goroutine is runnable.
-const gatherYields = 4
+// Renews reports whether the queue may hold a renewal of a lock or a lease.
+func (q *Queue) Renews() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.renews
+}
 
-// Take waits for batches and removes as many as fit into one entry. It drops withdrawn batches. It
-// returns none if the queue is stopped.
+// Take removes as many batches as fit into one entry, which may be none. It drops withdrawn batches.
 func (q *Queue) Take() []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.await()
-	q.mu.Unlock()
-	q.batcher.Yield(gatherYields)
-	q.mu.Lock()
-	var taken []*Pending
-	for len(taken) == 0 && q.stopped == nil {
-		q.await()
-		taken = q.fillEntry()
+	if q.holds > 0 || q.empty() {
+		return nil
 	}
-	clients := 0
-	for _, p := range taken {
-		if p.OnDone == nil { // otherwise the replica itself submitted it
-			clients++
-		}
-	}
-	q.batcher.Record(clients)
+	taken := q.fillEntry()
+	q.renews = q.renews && len(q.urgent.batches) > 0
 	if len(taken) > 0 {
 		q.taken = append(q.taken, taken)
 	}
 	return taken
 }
+
+// empty requires q.mu.
+func (q *Queue) empty() bool { return len(q.urgent.batches)+len(q.ordinary.batches) == 0 }
 
 // fillEntry removes the batches of the next entry, and returns the urgent ones first. Those get half of
 // the entry, and any room that the ordinary ones leave. An ordinary batch that did not fit beside them
@@ -172,21 +166,13 @@ func (q *Queue) Unfinished(selected func(op.Op) bool) (found []*Pending) {
 	return found
 }
 
-// await waits until a batch can be taken. The caller holds q.mu, which is released during the wait.
-func (q *Queue) await() {
-	for (len(q.urgent.batches)+len(q.ordinary.batches) == 0 || q.holds > 0) && q.stopped == nil {
-		q.arrived.Wait()
-	}
-}
-
-// Stop makes Take and Put fail, and returns the queued batches.
+// Stop makes Put fail, and returns the queued batches.
 func (q *Queue) Stop(reason error) []*Pending {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.stopped = reason
 	left := slices.Concat(q.urgent.batches, q.ordinary.batches)
 	q.urgent, q.ordinary = list{}, list{}
-	q.arrived.Broadcast()
 	return left
 }
 

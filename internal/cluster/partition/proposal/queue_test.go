@@ -20,7 +20,7 @@ func pending(ops, bytes int) *Pending {
 func TestQueueKeepsOrderAndLimits(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		q := NewQueue(Limits{QueueOps: 40, QueueBytes: 400, EntryOps: 10, EntryBytes: 100})
+		q := NewQueue(Limits{QueueOps: 40, QueueBytes: 400, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 		var in, out []*Pending
 		for len(in) < 300 {
 			p := pending(1+rng.IntN(12), rng.IntN(150))
@@ -63,7 +63,7 @@ func checkEntry(t *testing.T, q *Queue) []*Pending {
 
 // An empty queue accepts a batch above its limits, which could otherwise never be submitted.
 func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
-	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 	if err := q.Put(pending(50, 500)); err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestEmptyQueueAcceptsLargeBatch(t *testing.T) {
 }
 
 func TestQueueStops(t *testing.T) {
-	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 	p := pending(1, 1)
 	if err := q.Put(p); err != nil {
 		t.Fatal(err)
@@ -91,30 +91,38 @@ func TestQueueStops(t *testing.T) {
 
 // Batches queued between hold and release go into one entry.
 func TestHoldKeepsTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := NewQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000})
-		taken := make(chan []*Pending, 1)
-		go func() { taken <- q.Take() }()
-		synctest.Wait()
-		q.Hold()
-		put := func() {
-			if err := q.Put(&Pending{Ops: fsm.RequestBatch{&op.LockRelease{}}}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		put()
-		synctest.Wait()
-		put()
-		q.Release()
-		if n := len(<-taken); n != 2 {
-			t.Errorf("%d batches in the entry", n)
-		}
-	})
+	ready := 0
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000}, func(bool) { ready++ })
+	q.Hold()
+	putAll(t, q, pending(1, 0))
+	if taken := q.Take(); len(taken) > 0 || ready > 0 {
+		t.Errorf("during the hold, %d batches were taken and %d were announced", len(taken), ready)
+	}
+	putAll(t, q, pending(1, 0))
+	q.Release()
+	if n := len(q.Take()); n != 2 || ready != 1 {
+		t.Errorf("%d batches in the entry, after %d announcements", n, ready)
+	}
+}
+
+// The queue announces its first batch and its first renewal. A release is urgent, but is no renewal.
+func TestQueueAnnouncesRenewals(t *testing.T) {
+	var announced []bool
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 1000, EntryOps: 10, EntryBytes: 1000}, func(renews bool) { announced = append(announced, renews) })
+	for _, o := range []op.Op{&op.LockRelease{}, &op.Set{}, &op.Multi{Ops: []op.Op{&op.LeaseRenew{}}}, &op.LockExtend{}} {
+		putAll(t, q, &Pending{Ops: fsm.RequestBatch{o}, Urgent: op.IsUrgent(o)})
+	}
+	if !slices.Equal(announced, []bool{false, true}) || !q.Renews() {
+		t.Errorf("announced %v, and Renews is %t", announced, q.Renews())
+	}
+	if q.Take(); q.Renews() {
+		t.Error("an empty queue renews")
+	}
 }
 
 // Latches and reads wait for the writes that Unfinished returns, so it must not miss one in flight.
 func TestUnfinishedCoversQueuedAndTakenBatches(t *testing.T) {
-	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 1, EntryBytes: 100})
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 1, EntryBytes: 100}, func(bool) {})
 	all := []*Pending{pending(1, 0), pending(1, 0), New(fsm.RequestBatch{&op.Delete{}}), pending(1, 0)}
 	for _, p := range all {
 		if err := q.Put(p); err != nil {
@@ -157,7 +165,7 @@ func TestUrgentBatchesShareEntries(t *testing.T) {
 			[]*Pending{pending(1, 500), pending(1, 500), urgent(6, 1), urgent(6, 1), urgent(6, 1)}, [][]int{{2}, {0}, {3}, {1}, {4}},
 		},
 	} {
-		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 1000, EntryOps: 10, EntryBytes: 100})
+		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 1000, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 		putAll(t, q, c.queued...)
 		if n := len(q.Unfinished(func(op.Op) bool { return true })); n != len(c.queued) {
 			t.Errorf("%s: %d batches are unfinished", name, n)
@@ -177,7 +185,7 @@ func TestUrgentBatchesShareEntries(t *testing.T) {
 }
 
 func TestUrgentListIsBounded(t *testing.T) {
-	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+	q := NewQueue(Limits{QueueOps: 10, QueueBytes: 100, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 	putAll(t, q, urgent(10, 0), pending(10, 0))
 	if err := q.Put(urgent(1, 0)); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("above the limit: %v", err)
@@ -190,7 +198,7 @@ func TestUrgentListIsBounded(t *testing.T) {
 // A batch whose client has given up takes no room in the queue or in an entry.
 func TestWithdrawnBatchesAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 100, EntryOps: 10, EntryBytes: 100})
+		q := NewQueue(Limits{QueueOps: 20, QueueBytes: 100, EntryOps: 10, EntryBytes: 100}, func(bool) {})
 		all := []*Pending{pending(20, 0), pending(5, 0), pending(9, 0), pending(5, 0), pending(1, 0), pending(1, 0)}
 		putAll(t, q, all[0])
 		all[0].Withdraw()
@@ -200,11 +208,8 @@ func TestWithdrawnBatchesAreDropped(t *testing.T) {
 			t.Errorf("the entry has %d batches", len(got))
 		}
 		all[4].Withdraw()
-		taken := make(chan []*Pending)
-		go func() { taken <- q.Take() }()
-		synctest.Wait()
 		putAll(t, q, all[5])
-		if got := <-taken; !slices.Equal(got, all[5:]) {
+		if got := q.Take(); !slices.Equal(got, all[5:]) {
 			t.Errorf("after only a withdrawn batch, the entry has %d batches", len(got))
 		}
 		for _, i := range []int{0, 2, 4} {
