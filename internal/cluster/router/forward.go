@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"kahuna/internal/base/bundle"
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/cluster/partition/proposal"
@@ -58,13 +59,13 @@ func (r *Router) WriteUrgent(ctx context.Context, id uint32, o op.Op) (op.Result
 // readAtLeader sends reads that share no message with those of other clients.
 func (r *Router) readAtLeader(ctx context.Context, req readRequest) ([]op.Result, error) {
 	if req.ops[0].Kind() == op.KindWriterTurn { // Waiting writers must not use up the limit on short calls.
-		return callLeader(ctx, r, req.partition, turnMethod, req, len(req.ops))
+		return callLeader(ctx, r, nil, req.partition, turnMethod, req, len(req.ops))
 	}
 	client := cpugate.ClientOf(ctx)
 	if err := client.Check(); err != nil {
 		return nil, err
 	}
-	return callLeader(ctx, r, req.partition, readForUserMethod, forUser[readRequest]{client.User(), req}, len(req.ops))
+	return callLeader(ctx, r, nil, req.partition, readForUserMethod, forUser[readRequest]{client.User(), req}, len(req.ops))
 }
 
 // afterDeadline ends the wait for a batch of the given size after its deadline or the end of ctx.
@@ -110,24 +111,33 @@ func queueKindFor(ops []op.Op, reads bool, at op.Timestamp) queueKind {
 	return queueSnapshotReads
 }
 
-// callLeader is CallNode for the leader of a partition, if that is another node.
-func callLeader[Req any](ctx context.Context, r *Router, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+// callLeader is callNode for the leader of a partition, if that is another node.
+func callLeader[Req any](
+	ctx context.Context, r *Router, in *bundle.Reservation, id uint32, m rpc.Method[Req, rpc.Raw], req Req, ops int,
+) ([]op.Result, error) {
 	node := r.RemoteLeader(id)
 	if node == "" {
 		return nil, partition.ErrNotLeader
 	}
-	return CallNode(ctx, r, id, node, m, req, ops)
+	return callNode(ctx, r, in, id, node, m, req, ops)
 }
 
 // CallNode sends a request with ops operations to the node that leads a partition. It gives up when another
 // node leads. The error is partition.ErrUncertain if the request may have run.
 func CallNode[Req any](ctx context.Context, r *Router, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int) ([]op.Result, error) {
+	return callNode(ctx, r, nil, id, node, m, req, ops)
+}
+
+// callNode is CallNode as a part of a bundle, if the reservation permits that. It may be nil.
+func callNode[Req any](
+	ctx context.Context, r *Router, in *bundle.Reservation, id uint32, node string, m rpc.Method[Req, rpc.Raw], req Req, ops int,
+) ([]op.Result, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, errors.Join(partition.ErrNotLeader, err)
 	}
 	ctx, stop := r.leaders.whileLeader(ctx, id, node)
 	defer stop()
-	response, err := m.Call(ctx, r.endpoint, node, req)
+	response, err := m.CallIn(ctx, r.endpoint, in, node, req)
 	if err != nil {
 		r.ForgetHint(id, node)
 		if errors.Is(err, raftgroup.ErrUnreachable) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kahuna/internal/base/bundle"
 	"kahuna/internal/base/codec"
 	"kahuna/internal/cluster/partition"
 	"kahuna/internal/op"
@@ -32,7 +33,9 @@ type forwardQueue struct {
 
 	mu      sync.Mutex
 	waiting []*forwarded
-	free    []*windowSlot
+	// renewing is set if waiting may hold a renewal.
+	renewing bool
+	free     []*windowSlot
 	// sentAt holds the time at which each slot started its message, or zero for a free slot.
 	sentAt  [slotsMax]time.Time
 	latency time.Duration // The moving average of the time that a message takes.
@@ -135,6 +138,7 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, f)
+	q.renewing = q.renewing || q.kind == queueUrgentWrites && slices.ContainsFunc(ops, op.Renews)
 	q.dispatch()
 	return f
 }
@@ -143,14 +147,21 @@ func (q *forwardQueue) put(at op.Timestamp, ops []op.Op, until time.Time) *forwa
 func (s *windowSlot) run() {
 	q := s.queue
 	for again := true; again; {
-		s.batcher.Yield(queueYields)
+		turn, in := s.turn, s.reservation
+		s.turn, s.reservation = nil, nil
+		if turn == nil { // Otherwise the round has yielded.
+			s.batcher.Yield(queueYields)
+		}
 		batches := q.take(s)
 		if len(batches) == 0 {
+			in.Release()
+			turn.End()
 			return
 		}
 		s.batcher.Record(len(batches))
 		began := time.Now()
-		results, err := q.send(s, batches)
+		results, err := q.send(s, in, batches)
+		in.Release()
 		again = q.finish(s, time.Since(began))
 		for _, f := range batches {
 			f.err = err
@@ -159,6 +170,7 @@ func (s *windowSlot) run() {
 			}
 			close(f.done)
 		}
+		turn.End()
 	}
 }
 
@@ -183,6 +195,7 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 		taken = append(taken, f)
 	}
 	q.waiting = slices.Delete(q.waiting, 0, n)
+	q.renewing = q.renewing && len(q.waiting) > 0
 	if len(taken) == 0 {
 		q.release(s)
 		return nil
@@ -191,7 +204,8 @@ func (q *forwardQueue) take(s *windowSlot) []*forwarded {
 	return taken
 }
 
-func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, error) {
+// send sends a message. Its first attempt uses the reservation, which may be nil.
+func (q *forwardQueue) send(s *windowSlot, in *bundle.Reservation, batches []*forwarded) ([]op.Result, error) {
 	count, bytes := 0, 0
 	for _, f := range batches {
 		count, bytes = count+len(f.ops), bytes+f.bytes
@@ -208,13 +222,13 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 		ctx, cancel := context.WithDeadline(q.r.ctx, deadline)
 		defer cancel()
 		confirmer := q.r.Confirmer(q.id)
-		results, err := q.read(ctx, batches, count, confirmer)
+		results, err := q.read(ctx, in, batches, count, confirmer)
 		if !q.r.Confirms(confirmer) {
 			return nil, partition.ErrNotLeader
 		}
 		return results, err
 	}
-	m := writeMessage{ops: count, transfer: raftgroup.TransferTime(bytes), sendBy: first.Add(-deadlineMargin), retryUntil: last}
+	m := writeMessage{in: in, ops: count, transfer: raftgroup.TransferTime(bytes), sendBy: first.Add(-deadlineMargin), retryUntil: last}
 	m.partition, m.batches = q.id, make([]fsm.RequestBatch, len(batches))
 	for i, f := range batches {
 		m.batches[i], m.encoded = f.ops, fsm.AppendBatch(m.encoded, f.ops)
@@ -223,25 +237,28 @@ func (q *forwardQueue) send(s *windowSlot, batches []*forwarded) ([]op.Result, e
 }
 
 // read sends batches of reads that hold count operations in total.
-func (q *forwardQueue) read(ctx context.Context, batches []*forwarded, count int, by partition.Confirmer) ([]op.Result, error) {
+func (q *forwardQueue) read(
+	ctx context.Context, in *bundle.Reservation, batches []*forwarded, count int, by partition.Confirmer,
+) ([]op.Result, error) {
 	if q.kind == queueSnapshotReads && len(batches) > 1 {
 		reads := make([]partition.SnapshotRead, len(batches))
 		for i, f := range batches {
 			reads[i] = partition.SnapshotRead{At: f.at, Ops: f.ops}
 		}
-		return callLeader(ctx, q.r, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads, by}, count)
+		return callLeader(ctx, q.r, in, q.id, readSnapshotsMethod, readSnapshotsRequest{q.id, reads, by}, count)
 	}
 	ops := make([]op.Op, 0, count)
 	for _, f := range batches {
 		ops = append(ops, f.ops...)
 	}
-	return callLeader(ctx, q.r, q.id, readMethod, readRequest{q.id, batches[0].at, ops, by}, count)
+	return callLeader(ctx, q.r, in, q.id, readMethod, readRequest{q.id, batches[0].at, ops, by}, count)
 }
 
 // writeMessage is the encoded write batches of one message.
 type writeMessage struct {
 	writeRequest
-	ops int // The number of operations.
+	in  *bundle.Reservation // For the first attempt, or nil.
+	ops int                 // The number of operations.
 	// sendBy is when a message that has reached no node is given up. Dialing an unreachable node blocks,
 	// and a caller that times out meanwhile must learn that nothing was sent instead of getting ErrUncertain.
 	sendBy time.Time
@@ -353,6 +370,7 @@ func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
 	}
 	node := r.RemoteLeader(m.partition)
 	if node == "" {
+		m.in.Release()
 		return r.writeLocal(m)
 	}
 	ctx, cancel := context.WithDeadline(r.ctx, m.retryUntil.Add(m.transfer))
@@ -360,7 +378,7 @@ func (r *Router) attemptWrite(m *writeMessage) ([]op.Result, error) {
 	if !m.reached {
 		ctx = raftgroup.WithSendDeadline(ctx, m.sendBy)
 	}
-	return CallNode(ctx, r, m.partition, node, writeMethod, m.writeRequest, m.ops)
+	return callNode(ctx, r, m.in, m.partition, node, writeMethod, m.writeRequest, m.ops)
 }
 
 func (r *Router) writeLocal(m *writeMessage) ([]op.Result, error) {

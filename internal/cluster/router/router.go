@@ -70,6 +70,8 @@ type Router struct {
 	running    taskgroup.Group
 	queues     sync.Map // The *forwardQueue of each queueKey.
 	senders    *workerpool.Pool[*windowSlot]
+	rounds     sync.Map // The *forwardRounds of each roundsKey.
+	schedulers *workerpool.Pool[func()]
 	senderID   atomic.Uint64
 	since      atomic.Uint64 // See Since.
 	preempted  atomic.Uint64 // The last transaction whose locks a writer has taken away.
@@ -99,6 +101,7 @@ func New(ctx context.Context, cfg Config, deps Deps) *Router {
 	r.closer = newCloser(r)
 	r.leaders = newLeaderMonitor(r, cfg.HeartbeatTimeout)
 	r.senders = workerpool.New(ctx, (*windowSlot).run)
+	r.schedulers = workerpool.NewFuncs(ctx)
 	server{r}.register()
 	server{r}.registerForUser()
 	return r
@@ -226,5 +229,6 @@ func (r *Router) DoAsync(ops []op.Op) {
 // Close waits for the requests in flight. The context of New must have ended.
 func (r *Router) Close() {
 	r.running.Wait()
+	r.schedulers.Wait()
 	r.senders.Wait()
 }

@@ -3,6 +3,8 @@ package router
 import (
 	"time"
 
+	"kahuna/internal/base/bundle"
+	"kahuna/internal/base/round"
 	"kahuna/internal/base/yield"
 )
 
@@ -18,6 +20,9 @@ type windowSlot struct {
 	index   byte
 	seq     uint64
 	batcher yield.Batcher
+	// turn is nil unless a round has started the slot's message. reservation may be nil.
+	turn        *round.Turn
+	reservation *bundle.Reservation
 }
 
 // requestSlot returns the slot of the request IDs. The two write queues of a partition use different ones.
@@ -45,19 +50,36 @@ const (
 	overdueFactor = 4
 )
 
-// dispatch starts another sender if the waiting requests need one. It requires q.mu.
+// dispatch starts another sender, or joins the next round, if the waiting requests need that. It requires q.mu.
 func (q *forwardQueue) dispatch() {
-	n := len(q.free)
-	if n == 0 || len(q.waiting) == 0 {
+	if !q.needsSlot() {
 		return
 	}
-	if hold := q.holdTime(); hold > 0 {
+	if rounds := q.rounds(); rounds != nil {
+		rounds.Add(q, false)
+		return
+	}
+	q.r.senders.Go(q.takeSlot())
+}
+
+// needsSlot reports whether waiting requests should get a free slot now. It requires q.mu.
+func (q *forwardQueue) needsSlot() bool {
+	if len(q.free) == 0 || len(q.waiting) == 0 {
+		return false
+	}
+	hold := q.holdTime()
+	if hold > 0 {
 		q.recheckAfter(hold)
-		return
 	}
-	s := q.free[n-1]
-	q.free, q.sentAt[s.index] = q.free[:n-1], time.Now()
-	q.r.senders.Go(s)
+	return hold <= 0
+}
+
+// takeSlot requires q.mu.
+func (q *forwardQueue) takeSlot() *windowSlot {
+	last := len(q.free) - 1
+	s := q.free[last]
+	q.free, q.sentAt[s.index] = q.free[:last], time.Now()
+	return s
 }
 
 // recheckAfter makes sure that dispatch runs again within d. It requires q.mu.
@@ -124,7 +146,7 @@ func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
 	defer q.mu.Unlock()
 	q.latency += (took - q.latency) / 8
 	q.sentAt[s.index] = time.Time{}
-	if q.holdTime() <= 0 {
+	if q.holdTime() <= 0 && q.rounds() == nil {
 		q.sentAt[s.index] = time.Now()
 		return true
 	}

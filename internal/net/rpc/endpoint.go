@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/base/bundle"
 	"kahuna/raftgroup"
 )
 
@@ -57,6 +58,8 @@ type Endpoint struct {
 
 	slots    slotPool // For the stamps that this node sends.
 	received stampTable
+	bundles  *bundle.Sender
+	parts    *bundle.Receiver
 }
 
 // New returns the endpoint of the node with ID self. It accepts no calls before Serve.
@@ -67,6 +70,7 @@ func New(net raftgroup.Network, self string) *Endpoint {
 	for _, k := range []Kind{Relay, RelayControl, RelayWait} {
 		e.register(k, e.handleRelay)
 	}
+	e.serveBundles()
 	return e
 }
 
@@ -81,7 +85,11 @@ func (e *Endpoint) register(k Kind, f handler) {
 func (e *Endpoint) Serve() { e.net.Serve(e) }
 
 // Close refuses further calls, cancels the running handlers and waits for them.
-func (e *Endpoint) Close() { e.running.Stop() }
+func (e *Endpoint) Close() {
+	e.running.Stop()
+	e.bundles.Wait()
+	e.parts.Wait()
+}
 
 // Calls returns how many calls this node has made to other nodes, including those of Raft.
 func (e *Endpoint) Calls() uint64 { return e.calls.Load() }
@@ -226,17 +234,22 @@ func (e *Endpoint) HandleCall(ctx context.Context, request []byte) ([]byte, erro
 			return response, nil
 		}
 	}
-	if len(request) == 0 || e.handlers[request[0]] == nil {
-		return append([]byte{statusRefused}, unknownKind...), nil
-	}
-	if !e.running.Enter() {
-		return append([]byte{statusRefused}, "the node is stopping"...), nil
-	}
-	defer e.running.Leave()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(e.running.Context(), cancel)()
-	return encodeResponse(e.handlers[request[0]](ctx, request[1:])), nil
+	return e.dispatch(ctx, request), nil
+}
+
+// dispatch passes a request to its handler, and returns the whole response. ctx must end when the endpoint closes.
+func (e *Endpoint) dispatch(ctx context.Context, request []byte) []byte {
+	if len(request) == 0 || e.handlers[request[0]] == nil {
+		return append([]byte{statusRefused}, unknownKind...)
+	}
+	if !e.running.Enter() {
+		return append([]byte{statusRefused}, "the node is stopping"...)
+	}
+	defer e.running.Leave()
+	return encodeResponse(e.handlers[request[0]](ctx, request[1:]))
 }
 
 // encodeResponse returns the whole response for the result of a handler.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kahuna/internal/base/bundle"
 	"kahuna/internal/base/codec"
 	"kahuna/raftgroup"
 )
@@ -77,22 +78,26 @@ func decodeMessage[T any](body []byte, asJSON bool) (T, error) {
 // Call calls the method on a node. An error that matches raftgroup.ErrUnreachable proves that the
 // node changed nothing. A RemoteError comes from the handler. After any other error, the handler
 // may or may not have run.
-func (m Method[Req, Resp]) Call(ctx context.Context, e *Endpoint, node string, req Req) (resp Resp, err error) {
-	addr, err := e.address(node)
-	if err != nil {
-		return resp, err
-	}
-	return m.call(ctx, e, addr, node, &req)
+func (m Method[Req, Resp]) Call(ctx context.Context, e *Endpoint, node string, req Req) (Resp, error) {
+	return m.CallIn(ctx, e, nil, node, req)
+}
+
+// CallIn is Call as a part of a bundle, if the reservation permits that. It may be nil.
+func (m Method[Req, Resp]) CallIn(ctx context.Context, e *Endpoint, in *bundle.Reservation, node string, req Req) (Resp, error) {
+	return m.decode(e.sendIn(ctx, in, node, m.encode(&req), m.once))
 }
 
 // CallAddress is like Call for a node whose ID is not known.
 func (m Method[Req, Resp]) CallAddress(ctx context.Context, e *Endpoint, addr string, req Req) (Resp, error) {
-	return m.call(ctx, e, addr, "", &req)
+	return m.decode(e.send(ctx, addr, "", m.encode(&req), m.once))
 }
 
-func (m Method[Req, Resp]) call(ctx context.Context, e *Endpoint, addr, node string, req *Req) (Resp, error) {
+func (m Method[Req, Resp]) encode(req *Req) []byte {
+	return appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req, m.json)
+}
+
+func (m Method[Req, Resp]) decode(body []byte, err error) (Resp, error) {
 	var zero Resp
-	body, err := e.send(ctx, addr, node, appendMessage(append(make([]byte, 0, 128), byte(m.kind)), req, m.json), m.once)
 	if err != nil {
 		return zero, err
 	}

@@ -1,0 +1,73 @@
+package router
+
+import (
+	"kahuna/internal/base/round"
+	"kahuna/internal/op"
+	"kahuna/internal/state/fsm"
+)
+
+// The forward queues of one kind whose partitions a near node leads send their messages in rounds, and the messages of a
+// round share a bundle (see package round). Only the first attempt of a message is in a bundle.
+
+// roundsKey identifies the rounds of a router's forward queues.
+type roundsKey struct {
+	node string
+	kind queueKind
+}
+
+type forwardRounds = round.Scheduler[*forwardQueue]
+
+// rounds returns the rounds for which the waiting requests should wait, or nil if they should leave at once. Renewals do,
+// and so do enough requests for a message of their own. It requires q.mu.
+func (q *forwardQueue) rounds() *forwardRounds {
+	r := q.r
+	hasPeers := q.id != fsm.Meta && len(r.Routes().ByID) > 1 && r.Version().Get() >= op.V10
+	if !hasPeers || q.renewing || len(q.waiting) >= overlapBatches {
+		return nil
+	}
+	key := roundsKey{r.KnownLeader(q.id), q.kind}
+	if key.node == "" || key.node == r.self || !q.leaderIsNear() {
+		return nil
+	}
+	rounds, ok := r.rounds.Load(key)
+	if !ok {
+		var fresh *forwardRounds
+		start := func(queues []*forwardQueue) int { return r.startRound(fresh, key.node, queues) }
+		fresh = round.New(round.Config[*forwardQueue]{Go: r.schedulers.Go, Start: start, Yields: queueYields})
+		rounds, _ = r.rounds.LoadOrStore(key, fresh)
+	}
+	return rounds.(*forwardRounds)
+}
+
+// startRound starts a sender for each queue. Those of stragglers stay out of the bundle.
+func (r *Router) startRound(rounds *forwardRounds, node string, queues []*forwardQueue) (requests int) {
+	bundled := make([]*windowSlot, 0, len(queues))
+	for _, q := range queues {
+		s, waiting := q.slotForRound()
+		if s == nil {
+			continue
+		}
+		requests += waiting
+		s.turn = rounds.Begin(q.id)
+		if s.turn.Straggling {
+			r.senders.Go(s)
+		} else {
+			bundled = append(bundled, s)
+		}
+	}
+	for i, reservation := range r.endpoint.Reserve(node, len(bundled)) {
+		bundled[i].reservation = reservation
+		r.senders.Go(bundled[i])
+	}
+	return requests
+}
+
+// slotForRound takes a slot if the queue still needs one, and returns how many batches wait.
+func (q *forwardQueue) slotForRound() (*windowSlot, int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.needsSlot() {
+		return nil, 0
+	}
+	return q.takeSlot(), len(q.waiting)
+}
