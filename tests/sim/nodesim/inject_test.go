@@ -64,6 +64,10 @@ func (w *world) injectWithEffect(plan []fault) error {
 
 // inject injects faults together, lets them last and heals them.
 func (w *world) inject(together ...fault) error {
+	if w.together {
+		w.gather()
+		w.sleep(200, 200)
+	}
 	w.noteLeaders()
 	var names []string
 	for k, f := range together {

@@ -43,6 +43,7 @@ type lateNet struct {
 
 type lateClass struct {
 	method rpc.Kind
+	bundle string // see bundleName
 	lost   bool
 }
 
@@ -71,7 +72,7 @@ func (l *lateNet) tap(r simnet.Request) (holdBack bool) {
 	if l.timed && r.Body[0] <= raftgroup.KindLast {
 		return false
 	}
-	class := lateClass{rpc.Kind(r.Body[0]), r.Lost}
+	class := lateClass{rpc.Kind(r.Body[0]), bundleName(r.Body), r.Lost}
 	if l.stopped || time.Since(l.recorded[class]) < recordInterval && class.method != rpc.WaitLock {
 		return false
 	}
@@ -100,6 +101,9 @@ func (l *lateNet) deliver(r simnet.Request, delay time.Duration) {
 	what := "late requests"
 	if rpc.Kind(r.Body[0]) == rpc.WaitLock {
 		what = "late waits"
+	}
+	if name := bundleName(r.Body); name != "" {
+		l.w.load.Count("late "+name, 1)
 	}
 	l.w.load.Count(what, 1)
 	if r.Lost {

@@ -102,10 +102,11 @@ func sizeOf(seed uint64) int {
 
 // mixedRun describes a run of the mixed workload.
 type mixedRun struct {
-	size   int
-	fake   bool                          // fake groups replace Raft
-	faults int                           // 0 for all
-	wrap   func(*target) workload.Target // replaces each target; may be nil
+	size     int
+	fake     bool                          // fake groups replace Raft
+	together bool                          // see worldOptions
+	faults   int                           // 0 for all
+	wrap     func(*target) workload.Target // replaces each target; may be nil
 }
 
 // checkMixed runs and checks one seed, and returns its counters. It saves the history and the log of a failure.
@@ -138,7 +139,10 @@ const (
 func (r mixedRun) simulate(t *testing.T, seed uint64) (w *world, err error) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		o := worldOptions{size: r.size}
+		o := worldOptions{size: r.size, together: r.together}
+		if r.together {
+			o.tune = applySlowly
+		}
 		if r.fake {
 			o.groups = &fakegroup.Options{}
 		}
@@ -147,6 +151,9 @@ func (r mixedRun) simulate(t *testing.T, seed uint64) (w *world, err error) {
 		for range clientsOfEachKind {
 			w.startMixed(0, r.wrap)
 			w.startMixed(callTimeout, r.wrap)
+			if r.together {
+				w.startBursts()
+			}
 		}
 		time.Sleep(time.Second)
 		plan := w.draw()

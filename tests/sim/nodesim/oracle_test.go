@@ -29,6 +29,9 @@ type oracleNetwork struct {
 }
 
 func (n oracleNetwork) Call(ctx context.Context, addr string, request []byte) ([]byte, error) {
+	if name := bundleName(request); name != "" {
+		n.w.load.Count(name, 1)
+	}
 	switch kind := rpc.Kind(request[0]); {
 	case !slices.Contains([]rpc.Kind{rpc.Timestamps, rpc.TimestampsUnconfirmed}, kind):
 	case n.w.oracle.down.Load():

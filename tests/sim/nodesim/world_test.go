@@ -72,6 +72,7 @@ type world struct {
 	size       int           // number of nodes
 	partitions int           // initial number
 	latency    time.Duration // of every message
+	together   bool          // see worldOptions
 	oracle     oracleFaults
 	log        bytes.Buffer // of all nodes
 	logger     zerolog.Logger
@@ -104,7 +105,9 @@ type worldOptions struct {
 	invertHint func() bool
 	// sessions makes the nodes whole servers, which world.conns reaches over RESP.
 	sessions bool
-	version  op.ClusterVersion             // until world.Finalize; 0 for the newest
+	version  op.ClusterVersion // until world.Finalize; 0 for the newest
+	// together makes the nodes near, and lets one of them lead roundPartitions before each fault.
+	together bool
 	tune     func(i int, cfg *node.Config) // may be nil
 }
 
@@ -114,17 +117,19 @@ func isDistant(seed uint64) bool { return seed%2 == 0 }
 // newWorld starts a cluster in which every node has a replica of every partition.
 func newWorld(t *testing.T, dir string, seed uint64, o worldOptions) *world {
 	size, partitions := cmp.Or(o.size, 3), 3
-	if seed%3 == 0 {
+	if o.together {
+		partitions = roundPartitions
+	} else if seed%3 == 0 {
 		partitions = 1 // allows the co-located TSO fast path
 	}
-	w := &world{Cluster: clustertest.New(t, dir, size, partitions, seed), size: size, partitions: partitions, t: t, dir: dir,
+	w := &world{Cluster: clustertest.New(t, dir, size, partitions, seed), size: size, partitions: partitions, together: o.together, t: t, dir: dir,
 		load: workload.New("", seed), rng: rand.New(rand.NewPCG(seed, 1)), leaders: map[uint32]int{}, instances: make([]*instance, size),
 		disks: make([]*disk, size), boots: make([]int, size), servers: make([]*daemon.Embedded, size)}
 	w.logger = zerolog.New(zerolog.SyncWriter(&w.log)).Level(zerolog.InfoLevel).Hook(zerolog.HookFunc(w.observeLog))
 	if o.groups != nil {
 		o.groups.Delay = 4 * time.Millisecond
 		w.fabric = fakegroup.New(seed, *o.groups)
-	} else if isDistant(seed) {
+	} else if isDistant(seed) && !o.together {
 		w.latency = time.Millisecond
 		w.setFaults(simnet.Faults{})
 	}

@@ -1,0 +1,86 @@
+package nodesim
+
+import (
+	"flag"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"kahuna/internal/base/round"
+	"kahuna/internal/base/testutil/longtest"
+	"kahuna/internal/cluster/node"
+	"kahuna/internal/net/rpc"
+	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
+	"kahuna/tests/workload"
+)
+
+var roundSeeds = flag.Int("round-seeds", 3, "number of seeds of TestRounds")
+
+const (
+	roundPartitions = 4
+	// raftBundle is the kind of raftgroup's bundles.
+	raftBundle = 0x08
+)
+
+// bundleName names a message of package bundle for the counters. It returns "" for any other request.
+func bundleName(request []byte) string {
+	if len(request) < 2 || request[1] > 1 {
+		return ""
+	}
+	name := [...]string{"bundles", "collect messages"}[request[1]]
+	switch request[0] {
+	case raftBundle:
+		return name + " of appends"
+	case byte(rpc.Bundle):
+		return name + " of requests"
+	}
+	return ""
+}
+
+// gather moves all leaderships to the meta leader, as the planner would.
+func (w *world) gather() {
+	if leader := w.Leader(fsm.Meta); leader >= 0 {
+		for _, r := range w.ranges() {
+			w.transfer(r.ID, leader)
+		}
+	}
+}
+
+// applySlowly makes some entries miss their round and their bundle.
+func applySlowly(_ int, cfg *node.Config) {
+	cfg.OnChanges = func([]mvcc.Change) {
+		if rand.N(30) == 0 {
+			time.Sleep(rand.N(3 * round.Patience))
+		}
+	}
+}
+
+// The mixed workload keeps its guarantees while one node leads all partitions before each fault, and its bundles
+// are lost, doubled, late or answered in part.
+func TestRounds(t *testing.T) {
+	longtest.SkipIfShort(t)
+	eachSeed(t, *roundSeeds, func(t *testing.T, seed uint64) {
+		counts := checkMixed(t, seed, mixedRun{size: sizeOf(seed), together: true, faults: 4})
+		err := counts.AtLeast(workload.Counts{
+			"acked": 500, "bundles of appends": 20, "bundles of requests": 20, "collect messages of requests": 1,
+			"late bundles of appends": 2, "late bundles of requests": 2,
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		t.Log(counts)
+	})
+}
+
+// startBursts starts clients of the mixed workload that act at the same times through one node, so that they share bundles.
+func (w *world) startBursts() {
+	const period = 50 * time.Millisecond
+	through := w.target(w.someNode())
+	for range 3 {
+		w.load.Go(w.load.NewClient(through), time.Millisecond, func(c *workload.Client) {
+			time.Sleep(period - w.load.Now()%period)
+			c.Mixed()
+		})
+	}
+}
