@@ -17,15 +17,30 @@ const (
 	growStep = 10 * time.Second
 	// growRest is longer than the planner's pause between two steps.
 	growRest = 150 * time.Second
+	// spreadMax is longer than the saturation after which the planner spreads the leaders of a small cluster.
+	spreadMax = 3 * time.Minute
 )
 
 // grows reports whether the target is the cluster of the part "scale" that has default settings.
 func (t *target) grows() bool { return t.group.part == report.Scale && t.group.setup.Splits }
 
+// growTime returns for how long a target may need load to choose its layout. A control with several partitions begins with its
+// leaders together, and would make the large clusters look better than they are.
+func (r *stageRun) growTime(t *target) time.Duration {
+	control := t.group.part == report.Scale && t.group.setup.Clusters > 0
+	switch {
+	case t.grows():
+		return r.options.grow
+	case control && t.group.setup.Partitions > 1 && !r.options.quick:
+		return spreadMax
+	}
+	return 0
+}
+
 // grow keeps the clusters that grow under the load of routed clients until they have chosen their layout.
 func (r *stageRun) grow(ctx context.Context) {
 	for _, t := range r.targets {
-		if !t.grows() || t.lost || !system.Routed(t.found.Name) {
+		if r.growTime(t) == 0 || t.lost || !system.Routed(t.found.Name) {
 			continue
 		}
 		if err := r.growTarget(ctx, t); err != nil && ctx.Err() == nil {
@@ -58,11 +73,12 @@ func (o *options) growLoad(workloads []workload.Workload) (mix []workload.Worklo
 	return mix
 }
 
-// growTarget runs the growLoad until every node leads, the layout rests, or the time of --grow has passed.
+// growTarget runs the growLoad until every node leads, the layout rests, or its growTime has passed.
 func (r *stageRun) growTarget(ctx context.Context, t *target) error {
 	began, changed := time.Now(), time.Now()
 	var last system.Layout
-	for time.Since(began) < r.options.grow && time.Since(changed) < growRest && (last.Leaders() < len(t.inst.Addrs) || last.Pending != "") {
+	grown := func() bool { return last.Leaders() == len(t.inst.Addrs) && last.Pending == "" }
+	for time.Since(began) < r.growTime(t) && time.Since(changed) < growRest && !grown() {
 		workers, err := workload.Workers(ctx, t.driver, r.options.growLoad(t.group.workloads)...)
 		if err != nil {
 			return err
