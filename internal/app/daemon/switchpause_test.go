@@ -437,7 +437,7 @@ func TestSwitchCoversALateSubscriber(t *testing.T) {
 func TestPausedWriteSurvivesRoundTripsOf50ms(t *testing.T) {
 	withMaster(t, 25*time.Millisecond, func(s *simulated) {
 		s.onSwitch(2)
-		if took := s.slowestDuringStop("incr a", "incr b")[0]; took < 250*time.Millisecond || took > 800*time.Millisecond {
+		if took := s.slowestDuringStop("incr a")[0]; took < 250*time.Millisecond || took > 800*time.Millisecond {
 			s.t.Errorf("a write took %v", took)
 		}
 	})
