@@ -82,7 +82,8 @@ func (b *bundle) arrive(n int) {
 	if b.missing == 0 {
 		return
 	}
-	if b.missing -= n; b.missing == 0 {
+	b.missing -= n
+	if b.missing == 0 {
 		b.timer.Stop()
 		b.sender.running.Go(b)
 	}

@@ -54,7 +54,8 @@ func (g *appendGate) change(f func() bool) {
 // drafted is called for each draft. The gate counts its bytes only once it has been proposed, so a large one is exclusive.
 func (g *appendGate) drafted(distant bool, bytes int) {
 	g.change(func() bool {
-		g.exclusive = g.exclusive && g.drafts > 0 || !distant || bytes > overlapBytesMax/requestsPerRoundTrip
+		draining, large := g.exclusive && g.drafts > 0, bytes > overlapBytesMax/requestsPerRoundTrip
+		g.exclusive = draining || large || !distant
 		g.drafts++
 		return true
 	})

@@ -94,6 +94,18 @@ type entry struct {
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
+func (pr *proposer) init(c *core, queue *proposal.Queue, latches *keyqueue.Latches, annotate func([]op.Op, []op.Result)) {
+	*pr = proposer{
+		core: c, queue: queue, latches: latches, annotate: annotate, rounds: c.cfg.Rounds,
+		appending: appendGate{onOpen: pr.gateOpened},
+		drafts:    make(chan *draft, draftsMax),
+		entries:   make(chan entry, raftgroup.InFlightMax),
+	}
+	if pr.rounds == nil {
+		pr.rounds = NewRounds()
+	}
+}
+
 // submit queues a request for the log, behind any transactions that hold its keys.
 func (pr *proposer) submit(p *proposal.Pending) error {
 	if pr.term.Load() == 0 || !p.WhenFrozen && pr.Frozen() {

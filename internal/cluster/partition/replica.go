@@ -144,19 +144,7 @@ func Open(cfg Config) (*Replica, error) {
 		Ctx: r.ctx, Machine: machine, Queue: queue, Leads: r.Leads, Pace: cfg.Pace,
 		Locks: r.pessimistic, WritersWait: func() bool { return cfg.WritersWait != nil && cfg.WritersWait() },
 	})
-	r.proposer = proposer{
-		core:      &r.core,
-		queue:     queue,
-		latches:   latches,
-		rounds:    cfg.Rounds,
-		appending: appendGate{onOpen: r.proposer.gateOpened},
-		drafts:    make(chan *draft, draftsMax),
-		entries:   make(chan entry, raftgroup.InFlightMax),
-		annotate:  r.locks.Annotate,
-	}
-	if cfg.Rounds == nil {
-		r.proposer.rounds = NewRounds()
-	}
+	r.proposer.init(&r.core, queue, latches, r.locks.Annotate)
 	r.reader = reader{core: &r.core, queue: queue, annotate: r.locks.Annotate, fetcher: newTimestampFetcher(r.ctx, cfg.Timestamps)}
 	machine.Observe(r.observe)
 	machine.OnRange = r.rangeChanged

@@ -70,11 +70,13 @@ func (s *State) mayGather(l *Limits) bool {
 // updateSpreading begins, extends or ends the Spreading. The leaders follow in the next pass.
 func (p *planner) updateSpreading() {
 	current, mayGather := p.s.Spreading, p.s.mayGather(&p.limits)
+	mayBegin := mayGather && !current.Active
 	expiresSoon := current.Active && p.now.Add(current.Hold.Milliseconds()) >= current.Until
+	mayExtend := mayGather && expiresSoon
 	switch {
-	case mayGather && !current.Active && p.overloadsLeader() && p.spreadingPays():
+	case mayBegin && p.overloadsLeader() && p.spreadingPays():
 		p.decisions = append(p.decisions, Decision{Kind: SpreadLeaders, Why: whyRouted})
-	case mayGather && expiresSoon && p.needsSeveralLeaders() && p.spreadingPays():
+	case mayExtend && p.needsSeveralLeaders() && p.spreadingPays():
 		p.decisions = append(p.decisions, Decision{Kind: SpreadLeaders, Why: whyStillRouted})
 	case current.Active && p.now >= current.Until:
 		p.decisions = append(p.decisions, Decision{Kind: GatherLeaders, Why: whyTogether})
@@ -82,11 +84,11 @@ func (p *planner) updateSpreading() {
 }
 
 // spreadingPays reports whether busy clients route by key, and no border is so costly that a merge would remove it.
-func (p *planner) spreadingPays() bool {
-	return p.routing && p.total.ops >= BusyOpsMin && !p.hasCostlyBorder()
+func (v *view) spreadingPays() bool {
+	return v.routing && v.total.ops >= BusyOpsMin && !v.hasCostlyBorder()
 }
 
-func (p *planner) hasCostlyBorder() bool { return slices.Max(newBorders(p.view).existing()) >= costly }
+func (v *view) hasCostlyBorder() bool { return slices.Max(newBorders(v).existing()) >= costly }
 
 // sharesCPUWithAll reports whether all ranges are gathered at the leader of g, and that node is short of CPU. A split
 // then waits, because spreading the leaders may be enough.
@@ -97,7 +99,7 @@ func (p *planner) sharesCPUWithAll(g *group) bool {
 
 // overloadsLeader reports whether the load of some leader would cause a split if it were that of one range.
 func (p *planner) overloadsLeader() bool {
-	if p.explicitLoadLimit() && p.total.ops >= p.limits.SplitLoad {
+	if p.limits.hasExplicitLoad() && p.total.ops >= p.limits.SplitLoad {
 		return true
 	}
 	for i := range p.ranges() {
@@ -114,17 +116,17 @@ func (p *planner) overloadsLeader() bool {
 
 // needsSeveralLeaders reports whether a node that led all ranges could be left without capacity to spare. The sum of
 // the utilizations overestimates that of such a node, because it counts the work of every replica.
-func (p *planner) needsSeveralLeaders() bool {
+func (v *view) needsSeveralLeaders() bool {
 	sum := uint64(0)
-	for i := range p.nodes {
-		if w := p.nodes[i].workload; w != nil {
+	for i := range v.nodes {
+		if w := v.nodes[i].workload; w != nil {
 			sum += w.UtilizationPct()
 		}
 	}
-	return sum > SparePct || p.explicitLoadLimit() && !farBelow(p.total.ops, p.limits.SplitLoad)
+	return sum > SparePct || v.limits.hasExplicitLoad() && !farBelow(v.total.ops, v.limits.SplitLoad)
 }
 
-func (p *planner) explicitLoadLimit() bool { return p.limits.LoadAlone && p.limits.SplitLoad > 0 }
+func (l *Limits) hasExplicitLoad() bool { return l.LoadAlone && l.SplitLoad > 0 }
 
 // gatherLeaders transfers the leaderships to the meta leader, if that has the rank of their leaders. State.Handover
 // moves leaderships only to a better rank, so neither undoes the transfers of the other.
