@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"os"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -44,7 +45,7 @@ func TestExpectedCallsShareASync(t *testing.T) {
 				})
 				time.Sleep(step)
 				if c.expected != nil {
-					l.Expect([]uint32{9}) // A further announcement postpones no waiting call.
+					l.Expect([]uint32{9}) // A further announcement does not prolong the wait.
 				}
 			}
 			callers.Wait()
@@ -53,4 +54,34 @@ func TestExpectedCallsShareASync(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAnnouncementDelaysNoQueuedCall(t *testing.T) {
+	const syncTime = round.Gathering / 4
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		slowSync := func(*os.File) error {
+			time.Sleep(syncTime)
+			return nil
+		}
+		l, err := Open(Options{Dir: dir, SegmentBytes: 1 << 20, Logger: zerolog.Nop(), Sync: slowSync})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		began := time.Now()
+		var callers sync.WaitGroup
+		for id := range uint32(2) { // The second call waits for the sync of the first.
+			callers.Go(func() {
+				if err := l.Group(id).StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		l.Expect([]uint32{9})
+		if callers.Wait(); time.Since(began) != 2*syncTime {
+			t.Errorf("two calls took %v, want %v", time.Since(began), 2*syncTime)
+		}
+	})
 }
