@@ -37,8 +37,10 @@ type forwardQueue struct {
 	renewing bool
 	free     []*windowSlot
 	// sentAt holds the time at which each slot started its message, or zero for a free slot.
-	sentAt  [slotsMax]time.Time
-	latency time.Duration // The moving average of the time that a message takes.
+	sentAt [slotsMax]time.Time
+	// answered is when the latest message that has got its results was sent.
+	answered time.Time
+	latency  time.Duration // The moving average of the time that a message takes.
 	// recheck, unless it is nil, calls dispatch at recheckAt, when the messages in flight are overdue.
 	recheck   *time.Timer
 	recheckAt time.Time
@@ -162,7 +164,7 @@ func (s *windowSlot) run() {
 		began := time.Now()
 		results, err := q.send(s, in, batches)
 		in.Release()
-		again = q.finish(s, time.Since(began))
+		again = q.finish(s, began, err == nil)
 		for _, f := range batches {
 			f.err = err
 			if err == nil {

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"slices"
 	"time"
 
 	"kahuna/internal/base/bundle"
@@ -141,10 +142,13 @@ func (q *forwardQueue) leaderIsNear() bool {
 
 // finish records the latency of a slot's message. It reports whether the slot should send another,
 // and otherwise frees it.
-func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
+func (q *forwardQueue) finish(s *windowSlot, began time.Time, answered bool) (again bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.latency += (took - q.latency) / 8
+	q.latency += (time.Since(began) - q.latency) / 8
+	if answered && began.After(q.answered) {
+		q.answered = began
+	}
 	q.sentAt[s.index] = time.Time{}
 	if q.holdTime() <= 0 && q.rounds() == nil {
 		q.sentAt[s.index] = time.Now()
@@ -158,4 +162,14 @@ func (q *forwardQueue) finish(s *windowSlot, took time.Duration) (again bool) {
 // release frees a slot. It requires q.mu.
 func (q *forwardQueue) release(s *windowSlot) {
 	q.free, q.sentAt[s.index] = append(q.free, s), time.Time{}
+}
+
+// WroteWithin reports whether this node has forwarded a write to a partition within the last d, and already has its result.
+func (r *Router) WroteWithin(id uint32, d time.Duration) bool {
+	return slices.ContainsFunc([]queueKind{queueWrites, queueUrgentWrites}, func(kind queueKind) bool {
+		q := r.queue(id, kind)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return time.Since(q.answered) < d
+	})
 }

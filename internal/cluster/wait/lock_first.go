@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// firstWriteMax is the longest time for a write, by pace.Meter.Write, at which a wait begins with one. A waiter
-	// is not in the queue until that write is refused, so a later one can get the lock meanwhile.
-	firstWriteMax = 100 * time.Millisecond
+	// recentWrite is how recently the partition must have run a write of this node for a wait to begin with one. Unlike
+	// a call, a write cannot be cancelled, and a waiter is not in the queue until that write is refused. It must therefore
+	// not be sent to a leader that is slow or has stopped. Without other writes it would share no message anyway.
+	recentWrite = 50 * time.Millisecond
 	// contendedTime is how long the waits for a lock begin with a call after a first write has failed.
 	contendedTime = time.Second
 )
@@ -36,14 +37,14 @@ func (w *lockWait) beginsWithWrite() bool {
 	leader := s.router.Leaders().Leader(w.partition())
 	remote := leader != "" && leader != s.self
 	contended := int64(w.started) < s.contended.until(w.Acquire.Name).Load()
-	return remote && !contended && s.router.Pace().Write() <= firstWriteMax
+	return remote && !contended && s.router.WroteWithin(w.partition(), recentWrite)
 }
 
 // firstWrite acquires a lock that is free and has no waiters, and otherwise continues with a call. It does not wait
 // for an intent, because only the queue keeps the order of those that do.
 func (w *lockWait) firstWrite() {
 	s := w.s
-	ctx, cancel := w.writeContext(finalAttemptTimeout)
+	ctx, cancel := w.writeContext(2 * finalAttemptTimeout) // As for a call.
 	out := s.router.Try(ctx, []op.Op{w.Acquire})[0]
 	cancel()
 	if !out.Done {

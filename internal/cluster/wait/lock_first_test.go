@@ -7,12 +7,21 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/partition/locktable"
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 )
+
+// writeOnce makes the node busy, so that a wait can begin with a write.
+func (l *scriptedLeader) writeOnce(t *testing.T, delay time.Duration) {
+	script := l.acquire
+	defer func() { l.acquire = script }()
+	l.acquire = after(delay, op.Result{})
+	if out := l.s.router.Do(t.Context(), []op.Op{wanted})[0]; out.Err != nil {
+		t.Fatal(out.Err)
+	}
+}
 
 // withFirstWrite runs a test in which the leader responds to a write with res after a delay, and grants every call.
 func withFirstWrite(t *testing.T, delay time.Duration, res op.Result, test func(t *testing.T, l *scriptedLeader, writes *atomic.Int32)) {
@@ -23,22 +32,26 @@ func withFirstWrite(t *testing.T, delay time.Duration, res op.Result, test func(
 			writes.Add(1)
 			return after(delay, res)()
 		}
+		l.writeOnce(t, 0)
 		test(t, l, &writes)
 	})
 }
 
 func TestFirstAttempt(t *testing.T) {
 	for name, test := range map[string]struct {
-		options       Lock
-		sync          time.Duration
+		options Lock
+		// The last other write has taken so long, and has ended so long ago.
+		took, idle    time.Duration
 		writes, calls int32
 	}{
-		"a new wait":     {sync: 2 * time.Millisecond, writes: 1},
-		"a later slice":  {options: Lock{Waited: time.Millisecond}, calls: 1},
-		"a slow cluster": {sync: 50 * time.Millisecond, calls: 1},
+		"a new wait":                  {took: recentWrite / 2, idle: recentWrite/2 - 1, writes: 1},
+		"a later slice":               {options: Lock{Waited: time.Millisecond}, calls: 1},
+		"a slow leader":               {took: recentWrite, calls: 1},
+		"a leader that may have gone": {idle: recentWrite, calls: 1},
 	} {
 		withFirstWrite(t, 0, grant, func(t *testing.T, l *scriptedLeader, writes *atomic.Int32) {
-			l.s.router.Pace().Set(pace.Reading{Sync: test.sync})
+			l.writeOnce(t, test.took)
+			time.Sleep(test.idle)
 			out := l.await(t.Context(), time.Minute, test.options)
 			if !out.Done || writes.Load() != test.writes || l.attempts.Load() != test.calls {
 				t.Errorf("%s: %d writes and %d calls ended with %+v", name, writes.Load(), l.attempts.Load(), out)
@@ -63,6 +76,7 @@ func TestContendedLockBeginsWithACall(t *testing.T) {
 				t.Errorf("wait %d ended with %+v after %d writes in all, want %d", i, out, writes.Load(), want)
 			}
 			time.Sleep(contendedTime * 2 / 3)
+			l.writeOnce(t, 0)
 		}
 	})
 }
@@ -88,6 +102,18 @@ func TestFirstWriteOfACancelledWait(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The write of a short wait outlasts an outage of less than the request timeout, so that its grant can be released.
+func TestFirstWriteOfAGoneClientOutlastsAShortOutage(t *testing.T) {
+	withFirstWrite(t, router.DefaultTimeout-time.Second/10, grant, func(t *testing.T, l *scriptedLeader, _ *atomic.Int32) {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		l.await(ctx, time.Second/10, Lock{})
+		if time.Sleep(time.Second); l.releases.Load() != 1 {
+			t.Errorf("the grant was released %d times", l.releases.Load())
+		}
+	})
 }
 
 // CLIENT UNBLOCK ends a wait like its deadline.

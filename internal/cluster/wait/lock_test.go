@@ -351,6 +351,7 @@ func TestFirstWritePassesNoWaiter(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
+			c.Do((at+1)%3, clustertest.Set("k", "v")) // A wait begins with a write only after another one.
 			if out := c.Nodes[(at+1)%3].Waits().Wait(ctx, inMode("late")); out.Done || out.Err != nil {
 				t.Errorf("%s: the late wait ended with %+v", name, out)
 			}
@@ -364,6 +365,7 @@ func TestFirstWriteJoinsTheQueueBehindAnIntent(t *testing.T) {
 		l := newQueue(t, c, "l")
 		release := &op.LockRelease{Name: l.name, Owner: []byte("first")}
 		c.Do(at, &op.Prepare{Multi: op.Multi{Ops: []op.Op{release}}, Txn: clustertest.Now(t, c.Nodes[at]), Primary: op.Key([]byte("p"))})
+		c.Do((at+1)%3, clustertest.Set("k", "v")) // A wait begins with a write only after another one.
 		c.Nodes[(at+1)%3].Waits().WaitThen(t.Context(), l.ask("waiter"), func(op.Outcome) {})
 		time.Sleep(200 * time.Millisecond)
 		if n := c.Nodes[at].Replica(1).Locks().WaitersFor(l.name); n != 1 {
