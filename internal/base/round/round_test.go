@@ -76,6 +76,8 @@ func TestMembersThatBecomeReadyShareTheNextRound(t *testing.T) {
 			time.Sleep(time.Millisecond / 2)
 		}
 		time.Sleep(time.Second)
+		n.mu.Lock()
+		defer n.mu.Unlock()
 		if !slices.EqualFunc(n.rounds, [][]uint32{{1}, {2, 3}}, slices.Equal) {
 			t.Errorf("the rounds are %v", n.rounds)
 		}

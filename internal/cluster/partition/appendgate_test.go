@@ -74,7 +74,7 @@ func TestAppendGateSpacesEntries(t *testing.T) {
 		gate.stored(gate.propose(1, true, time.Second))
 		time.Sleep(time.Second - 1)
 		gate.expect("before the spacing has passed", false)
-		time.Sleep(2)
+		time.Sleep(2 * time.Nanosecond)
 		gate.expect("afterwards", true)
 	})
 }

@@ -158,6 +158,9 @@ func (r mixedRun) simulate(t *testing.T, seed uint64) (w *world, err error) {
 		time.Sleep(time.Second)
 		plan := w.draw()
 		err = w.injectWithEffect(plan[:cmp.Or(r.faults, len(plan))])
+		if err == nil && r.together {
+			err = w.awaitBundles()
+		}
 		w.load.Stop()
 		w.late.drain()
 		if err == nil {

@@ -47,6 +47,14 @@ func (w *world) gather() {
 	}
 }
 
+// awaitBundles continues a run until it has had enough bundles, because a partial response depends on chance.
+func (w *world) awaitBundles() error {
+	w.gather()
+	return await(5*time.Minute, func() error {
+		return w.load.Counts().AtLeast(workload.Counts{"bundles of appends": 100, "bundles of requests": 100, "collect messages of requests": 3})
+	})
+}
+
 // applySlowly makes some entries miss their round and their bundle.
 func applySlowly(_ int, cfg *node.Config) {
 	cfg.OnChanges = func([]mvcc.Change) {
@@ -62,11 +70,7 @@ func TestRounds(t *testing.T) {
 	longtest.SkipIfShort(t)
 	eachSeed(t, *roundSeeds, func(t *testing.T, seed uint64) {
 		counts := checkMixed(t, seed, mixedRun{size: sizeOf(seed), together: true, faults: 4})
-		err := counts.AtLeast(workload.Counts{
-			"acked": 500, "bundles of appends": 20, "bundles of requests": 20, "collect messages of requests": 1,
-			"late bundles of appends": 2, "late bundles of requests": 2,
-		})
-		if err != nil {
+		if err := counts.AtLeast(workload.Counts{"late bundles of appends": 2, "late bundles of requests": 2}); err != nil {
 			t.Error(err)
 		}
 		t.Log(counts)
