@@ -1,6 +1,9 @@
 package router
 
 import (
+	"sync/atomic"
+	"time"
+
 	"kahuna/internal/base/round"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -15,28 +18,49 @@ type roundsKey struct {
 	kind queueKind
 }
 
-type forwardRounds = round.Scheduler[*forwardQueue]
+// forwardRounds are the rounds of one roundsKey.
+type forwardRounds struct {
+	*round.Scheduler[*forwardQueue]
+	last        atomic.Uint32 // The partition that has asked last.
+	sharedUntil atomic.Int64  // A time.Duration on the monotonic clock.
+}
+
+// sharedTime is how long queues use their rounds after two partitions have asked for them.
+const sharedTime = time.Second
+
+// isShared reports whether a partition is not the only one that the node leads. Rounds of one would only cost time.
+func (f *forwardRounds) isShared(partition uint32, now time.Duration) bool {
+	if f.last.Swap(partition) != partition {
+		f.sharedUntil.Store(int64(now + sharedTime))
+	}
+	return int64(now) < f.sharedUntil.Load()
+}
 
 // rounds returns the rounds for which the waiting requests should wait, or nil if they should leave at once. Renewals do,
 // and so do enough requests for a message of their own. It requires q.mu.
 func (q *forwardQueue) rounds() *forwardRounds {
 	r := q.r
-	hasPeers := q.id != fsm.Meta && len(r.Routes().ByID) > 1 && r.Version().Get() >= op.V10
-	if !hasPeers || q.renewing || len(q.waiting) >= overlapBatches {
+	mayBundle := q.id != fsm.Meta && r.Version().Get() >= op.V10
+	if !mayBundle || q.renewing || len(q.waiting) >= overlapBatches {
 		return nil
 	}
 	key := roundsKey{r.KnownLeader(q.id), q.kind}
-	if key.node == "" || key.node == r.self || !q.leaderIsNear() {
+	if key.node == "" || key.node == r.self {
 		return nil
 	}
-	rounds, ok := r.rounds.Load(key)
+	found, ok := r.rounds.Load(key)
 	if !ok {
-		var fresh *forwardRounds
+		fresh := new(forwardRounds)
+		fresh.last.Store(q.id)
 		start := func(queues []*forwardQueue) int { return r.startRound(fresh, key.node, queues) }
-		fresh = round.New(round.Config[*forwardQueue]{Go: r.schedulers.Go, Start: start, Yields: queueYields})
-		rounds, _ = r.rounds.LoadOrStore(key, fresh)
+		fresh.Scheduler = round.New(round.Config[*forwardQueue]{Go: r.schedulers.Go, Start: start, Yields: queueYields})
+		found, _ = r.rounds.LoadOrStore(key, fresh)
 	}
-	return rounds.(*forwardRounds)
+	rounds := found.(*forwardRounds)
+	if !rounds.isShared(q.id, r.mono()) || !q.leaderIsNear() {
+		return nil
+	}
+	return rounds
 }
 
 // startRound starts a sender for each queue. Those of stragglers stay out of the bundle.

@@ -28,8 +28,9 @@ func TestForwardedRequestsWaitForTheRound(t *testing.T) {
 				return s.queue(id, queueUrgentWrites).put(0, []op.Op{o}, time.Time{})
 			}
 			s.script(func(_ context.Context, m message) (rpc.Raw, error) { return allAre(m, done) })
-			<-put(1, release).Done() // The responses name the leader.
-			<-put(2, release).Done()
+			for _, id := range []uint32{1, 2, 1, 2} { // The first responses name the leader.
+				<-put(id, release).Done()
+			}
 			s.script(func(_ context.Context, m message) (rpc.Raw, error) {
 				if m.partition == 1 {
 					time.Sleep(time.Second)
@@ -47,5 +48,19 @@ func TestForwardedRequestsWaitForTheRound(t *testing.T) {
 			}
 			<-slow.Done()
 		})
+	}
+}
+
+func TestOnlyPartitionOfALeaderUsesNoRounds(t *testing.T) {
+	var rounds forwardRounds
+	rounds.last.Store(1)
+	for i, step := range []struct {
+		partition uint32
+		at        time.Duration
+		shared    bool
+	}{{1, 0, false}, {2, 0, true}, {2, sharedTime - 1, true}, {2, sharedTime, false}} {
+		if got := rounds.isShared(step.partition, step.at); got != step.shared {
+			t.Errorf("step %d: shared is %t", i, got)
+		}
 	}
 }
