@@ -17,7 +17,7 @@
 //  1. A round waits for its turns for at most Patience.
 //  2. A round waits for no straggler. A partition becomes one when its turn takes Lag longer than the last turn of another
 //     partition, and remains one until it has had promptTurns turns in time. A partition that stays slow therefore
-//     delays the others once. One that never ends its turn is not ready again.
+//     delays the others once in each scheduler. One that never ends its turn is not ready again.
 //  3. An urgent member waits for no turn of another one.
 //  4. A round has each member once, and only one round starts at a time.
 //

@@ -77,8 +77,14 @@ func (f *fate) tune(i int, cfg *node.Config) {
 type bystander struct {
 	name   string
 	renews bool
-	took   []time.Duration
+	// delayed has the requests that have taken longer than prompt.
+	delayed []delay
 }
+
+type delay struct{ began, took time.Duration }
+
+// prompt is the longest time for a request in a healthy cluster.
+const prompt = 3 * time.Millisecond
 
 // run lets a client at each node write to each partition, and another renew a lock there. The writers begin their requests at
 // the same times. The fault begins after a fifth of the duration.
@@ -96,7 +102,9 @@ func (f *fate) run(t *testing.T, duration time.Duration, fault func()) (all []*b
 				if out := f.Nodes[i].Router().Do(t.Context(), []op.Op{o})[0]; out.Err != nil && id != victim {
 					t.Errorf("%s: %v", b.name, out.Err)
 				}
-				b.took = append(b.took, time.Since(began))
+				if took := time.Since(began); took > prompt {
+					b.delayed = append(b.delayed, delay{began.Sub(start), took})
+				}
 				time.Sleep(period - time.Since(start)%period)
 			}
 		})
@@ -122,8 +130,9 @@ func TestPartitionsShareWorkNotFate(t *testing.T) {
 	longtest.SkipIfShort(t)
 	t.Parallel()
 	const (
-		prompt     = 3 * time.Millisecond
-		delayedMax = prompt + round.Patience + round.Lag
+		delayMax = prompt + round.Patience + round.Lag
+		// The leader and a forwarding node each find the straggler by themselves, one after the other.
+		episodeMax = 2*round.Patience + round.Lag
 	)
 	for name, fault := range map[string]func(f *fate){
 		"every entry is slow": func(f *fate) { f.applying.Store(int64(30 * time.Millisecond)) },
@@ -140,10 +149,10 @@ func TestPartitionsShareWorkNotFate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onFate(t, op.Newest, func(t *testing.T, f *fate) {
 				for _, b := range f.run(t, time.Second, func() { fault(f) }) {
-					delayed := slices.DeleteFunc(b.took, func(d time.Duration) bool { return d <= prompt })
-					tooOften := len(delayed) > 1 || b.renews && len(delayed) > 0
-					if tooOften || len(delayed) > 0 && delayed[0] > delayedMax {
-						t.Errorf("the victim has delayed %s by %v", b.name, delayed)
+					tooLong := slices.ContainsFunc(b.delayed, func(d delay) bool { return b.renews || d.took > delayMax })
+					again := slices.ContainsFunc(b.delayed, func(d delay) bool { return d.began > b.delayed[0].began+episodeMax })
+					if tooLong || again {
+						t.Errorf("the victim has delayed %s: %v", b.name, b.delayed)
 					}
 				}
 				if f.bundles.Load() < 100 {
