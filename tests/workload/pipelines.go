@@ -118,10 +118,11 @@ func (x *Pipelines) increment(c *Client) {
 
 // pipelinedWrite returns the commands that create a key in one of three forms.
 func pipelinedWrite(key string, form int) [][]string {
-	set := command("SET", key, "v", "PX", 600_000)
+	const ttlMilli = 3 * 3_600_000 // A jump of the clocks during a pipeline must not expire its first keys.
+	set := command("SET", key, "v", "PX", ttlMilli)
 	switch form {
 	case 1:
-		return [][]string{command("EVAL", "return redis.call('SET', KEYS[1], 'v', 'PX', 600000)", 1, key)}
+		return [][]string{command("EVAL", "return redis.call('SET', KEYS[1], 'v', 'PX', ARGV[1])", 1, key, ttlMilli)}
 	case 2:
 		return [][]string{{"MULTI"}, set, {"EXEC"}}
 	}
