@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,8 +59,8 @@ func TestUnlockStopsALockThatWasGivenUp(t *testing.T) {
 			for _, givesUp := range []bool{true, false} {
 				var gone, overtaken atomic.Bool
 				s.Net.SetTap(func(r simnet.Request) bool {
-					kind := rpc.Kind(r.Body[0])
-					if (kind == rpc.Write || kind == rpc.WaitLock) && bytes.Contains(r.Body, []byte("\x01d\x02me")) && !overtaken.Swap(true) {
+					mayLock := slices.Contains([]rpc.Kind{rpc.Write, rpc.Bundle, rpc.WaitLock}, rpc.Kind(r.Body[0]))
+					if mayLock && bytes.Contains(r.Body, []byte("\x01d\x02me")) && !overtaken.Swap(true) {
 						gone.Store(givesUp)
 						c.want(0, "UNLOCK d me")
 					}
