@@ -22,7 +22,7 @@ type appendGate struct {
 	exclusive bool
 	holder    *byte // identifies the entry that holds the gate, or nil
 	early     bool  // the gate opens when that entry is stored
-	pauses    int   // entries whose spacing has not passed
+	pauses    int   // entries whose spacing has not passed, and one until the replica is open
 	// entries and bytes describe the entries between proposed and completed.
 	entries, bytes int
 }
@@ -86,13 +86,14 @@ func (g *appendGate) proposed(data []byte, early bool, spacing time.Duration) {
 		g.holder, g.early = &data[0], early
 		if spacing > 0 {
 			g.pauses++
-			time.AfterFunc(spacing, g.spaced)
+			time.AfterFunc(spacing, g.resume)
 		}
 		return false
 	})
 }
 
-func (g *appendGate) spaced() {
+// resume ends a pause.
+func (g *appendGate) resume() {
 	g.change(func() bool {
 		g.pauses--
 		return true

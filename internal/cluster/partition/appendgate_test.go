@@ -103,3 +103,13 @@ func TestAppendGateDrainsReorderedDrafts(t *testing.T) {
 	gate.drafted(true, 1)
 	gate.expect("with a new draft", true)
 }
+
+// A group can lead before Open has stored it. A draft would then find no group.
+func TestNoDraftBeforeTheReplicaIsOpen(t *testing.T) {
+	var pr proposer
+	pr.init(&core{}, nil, nil, nil)
+	defer pr.rounds.Close()
+	if pr.appending.isOpen() {
+		t.Error("the gate of a new proposer is open")
+	}
+}

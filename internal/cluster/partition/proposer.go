@@ -97,7 +97,7 @@ type entry struct {
 func (pr *proposer) init(c *core, queue *proposal.Queue, latches *keyqueue.Latches, annotate func([]op.Op, []op.Result)) {
 	*pr = proposer{
 		core: c, queue: queue, latches: latches, annotate: annotate, rounds: c.cfg.Rounds,
-		appending: appendGate{onOpen: pr.gateOpened},
+		appending: appendGate{onOpen: pr.gateOpened, pauses: 1},
 		drafts:    make(chan *draft, draftsMax),
 		entries:   make(chan entry, raftgroup.InFlightMax),
 	}

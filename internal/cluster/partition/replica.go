@@ -174,6 +174,7 @@ func Open(cfg Config) (*Replica, error) {
 		r.cancel(ErrStopped)
 		return nil, fmt.Errorf("partition %d: %w", cfg.ID, err)
 	}
+	r.proposer.appending.resume() // The group may have led before r.group was set, which a draft needs.
 	r.running.Go(r.proposer.propose)
 	r.running.Go(r.proposer.complete)
 	r.running.Go(r.locks.Run)
