@@ -66,9 +66,19 @@ func (b *IndexBuilder) Next(s *storage.Store, limit int) (more bool, err error) 
 	return more, w.Flush()
 }
 
-// VersionAt returns the version of a name that has exactly a timestamp. The result keeps n.
-func VersionAt(r Reader, n op.Name, ts op.Timestamp) (v Version, found bool, err error) {
-	s, found, err := load(r, n)
+// VersionAt returns the version of a name that has exactly a timestamp. cached, which may be nil, is an encoded current
+// record of the name from any time. The result keeps n and cached.
+func VersionAt(r Reader, n op.Name, ts op.Timestamp, cached []byte) (v Version, found bool, err error) {
+	s, _ := decode(cached)           // A damaged or missing record has TS 0.
+	if s.TS == ts && s.chunks == 0 { // r may lack the chunks.
+		return Version{s, n}, true, nil
+	}
+	key := make([]byte, keyBytes)
+	s, err = filedAt(r, key, n, ts)
+	if s.TS > 0 || err != nil {
+		return Version{s, n}, s.TS == ts, err
+	}
+	s, found, err = loadKey(r, storage.AppendCurrent(key[:0], n))
 	if err != nil || !found || s.TS <= ts {
 		return Version{s, n}, err == nil && found && s.TS == ts, err
 	}

@@ -22,29 +22,21 @@ func (v *Version) ValueBytes() int { return len(v.Value) + int(v.chunks) }
 // Fetch reads the value if it is stored in chunks.
 func (v *Version) Fetch(r Reader) error { return v.loadValue(r, v.Name) }
 
-// Window selects the versions with timestamps in (Since, UpTo] of the names that Prefix selects (see
-// op.Selects). A callback may lower UpTo during the scan.
-type Window struct {
-	Prefix      []byte
-	Since, UpTo op.Timestamp
-}
+// Window selects the versions with timestamps in (Since, UpTo]. A callback may lower UpTo during the scan.
+type Window struct{ Since, UpTo op.Timestamp }
 
-// Changes calls fn for the versions in a window of the names whose current records lie in [lo, hi),
-// name by name and oldest first. fn owns its argument. Changes calls stop before each name and ends
-// if stop returns true.
+// Changes calls fn for the versions in a window of the names in a range, name by name and oldest first. fn owns its
+// argument. Changes calls stop before each name and ends if stop returns true.
 //
 // The result is complete if r contains every write at or below UpTo, except for unresolved intents,
 // and nothing above Since was collected. An intent prewritten below UpTo may commit inside the
 // window, so it ends the scan with an IntentError. An intent prewritten at or above UpTo commits
 // above it.
-func Changes(r Reader, lo, hi []byte, w *Window, stop func(next op.Name) bool, fn func(Version) error) error {
-	return walkCurrent(r, lo, hi, w.Since, func(n op.Name, value []byte) ([]byte, bool, error) {
+func Changes(r Reader, names *op.ScannedRange, w *Window, stop func(next op.Name) bool, fn func(Version) error) error {
+	return walkRange(r, names, w.Since, func(n op.Name, value []byte) ([]byte, bool, error) {
 		s, err := decode(value)
 		if err != nil || stop(n) {
 			return nil, false, err
-		}
-		if !op.Selects(w.Prefix, n.Key) {
-			return NextInRange(&op.ScannedRange{Space: n.Space, Prefix: w.Prefix}, n), true, nil
 		}
 		return nil, true, changesOf(r, n, s, w, fn)
 	})

@@ -15,11 +15,11 @@ import (
 func TestChanges(t *testing.T) {
 	f := exported(t).intent(20, "{k}d")
 	slot := key("{k}").Slot()
-	lo, hi := storage.Bounds(storage.KindCurrent, op.SpaceKey, op.Position{Slot: slot}, op.Position{Slot: slot + 1})
+	names := &op.ScannedRange{Space: op.SpaceKey, From: op.Position{Slot: slot}, To: op.Position{Slot: slot + 1}}
 	changes := func(w mvcc.Window, stop func(op.Name) bool, lowerTo op.Timestamp) string {
 		return f.read(func(r mvcc.Reader, c *collector) error {
 			w := w
-			return mvcc.Changes(r, lo, hi, &w, stop, func(v mvcc.Version) error {
+			return mvcc.Changes(r, names, &w, stop, func(v mvcc.Version) error {
 				c.add(fmt.Sprintf("%s@%d:%d", v.Name.Key[3:], v.TS, v.ValueBytes()))
 				w.UpTo = min(w.UpTo, lowerTo)
 				return nil
@@ -42,7 +42,7 @@ func TestVersionAtAndReplacedAt(t *testing.T) {
 	f := exported(t)
 	for ts, want := range map[op.Timestamp]string{1: "1@1#1 3", 2: "3", 3: "lost@3#2 5", 5: "2000B@5#3 9", 9: "4@9#4 0", 10: "0"} {
 		f.equal(fmt.Sprint("at ", ts), f.read(func(r mvcc.Reader, c *collector) error {
-			v, found, err := mvcc.VersionAt(r, key("{k}a"), ts)
+			v, found, err := mvcc.VersionAt(r, key("{k}a"), ts, nil)
 			if found {
 				err = v.Fetch(r)
 				c.add(text(v.Record, v.Lost()))

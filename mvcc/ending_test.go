@@ -75,7 +75,7 @@ func TestVersionRecordsHowThePreviousOneEnded(t *testing.T) {
 		w.Reset(f.memory, 30)
 		f.check(put(&w))
 		f.check(w.Flush(f.writer()))
-		v, _, err := mvcc.VersionAt(f.memory, n, 20)
+		v, _, err := mvcc.VersionAt(f.memory, n, 20, nil)
 		f.check(err)
 		got := fmt.Sprintf("%d:%s", v.Rev, v.Event())
 		if d, ok := v.ImpliedDeletion(); ok && d.Deleted && d.TS == v.TS {

@@ -12,6 +12,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
+	"kahuna/internal/storage/history"
 	"kahuna/mvcc"
 )
 
@@ -287,4 +288,21 @@ func (f *fixture) rows(kind storage.Kind) []string {
 // current returns the encoded current record of a key.
 func (f *fixture) current(name string) []byte {
 	return f.memory[string(storage.AppendCurrent(nil, key(name)))]
+}
+
+func (m memory) FiledAt(key []byte) (value []byte, err error) {
+	err = m.Scan(key, nil, false, false, func(k, v []byte) (bool, error) {
+		if len(storage.TrimFiled(v)) < len(v) && history.Covers(k, v, key) {
+			value = v
+		}
+		return false, nil
+	})
+	return value, err
+}
+
+func (f *faulty) FiledAt(key []byte) ([]byte, error) {
+	if f.fails() {
+		return nil, errInjected
+	}
+	return f.memory.FiledAt(key)
 }

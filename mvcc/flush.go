@@ -65,6 +65,8 @@ func (f *flushReader) Get(key []byte) ([]byte, bool, error) {
 	return f.flushes.WithFlushTime(key, value), ok, err
 }
 
+func (f *flushReader) FiledAt(key []byte) ([]byte, error) { return f.r.FiledAt(key) }
+
 func (f *flushReader) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
 	return f.r.Scan(lo, hi, reverse, keysOnly, func(key, value []byte) (bool, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
@@ -72,6 +74,26 @@ func (f *flushReader) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, v
 func (f *flushReader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	return f.r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) { return fn(key, f.flushes.WithFlushTime(key, value)) })
 }
+
+// lastFlush returns the timestamp of the last Flush at or below a timestamp that r applies to a range, or 0.
+func lastFlush(r Reader, s *op.ScannedRange, at op.Timestamp) (last op.Timestamp) {
+	reader, ok := r.(*flushReader)
+	if !ok || s.Space != op.SpaceKey {
+		return 0
+	}
+	for _, f := range reader.flushes {
+		if f.At <= at && f.Databases.Has(op.DatabaseOf(s.Prefix)) {
+			last = f.At
+		}
+	}
+	return last
+}
+
+// Flushing reports whether a Flush may hide current records of a range from the view.
+func (a *At) Flushing(s *op.ScannedRange) bool { return lastFlush(a.r, s, a.Now()) != 0 }
+
+// hasFlushTime reports whether an encoded record has the timestamp of a Flush.
+func hasFlushTime(value []byte) bool { return len(value) > 2 && value[2]&typeFlushed != 0 }
 
 // flushedBy reports whether a flush hides the version at a timestamp, which may be Latest.
 func (s *stored) flushedBy(t op.Timestamp) bool {

@@ -7,8 +7,11 @@ import (
 	"kahuna/internal/storage"
 )
 
-// walkCurrent is Reader.WalkLive over current records. If fn returns a key, the walk skips to it.
-func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn func(n op.Name, value []byte) (to []byte, more bool, err error)) error {
+// currentFunc receives a name and its encoded current record. If it returns a storage key, the walk skips to it.
+type currentFunc = func(n op.Name, value []byte) (to []byte, more bool, err error)
+
+// walkCurrent is Reader.WalkLive over current records.
+func walkCurrent(r Reader, lo, hi []byte, at op.Timestamp, fn currentFunc) error {
 	return r.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
 		n, err := storage.ParseCurrent(key)
 		if err != nil {

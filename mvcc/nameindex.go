@@ -20,6 +20,17 @@ func (a *At) ScanNames(lo, hi []byte, want func(op.Name) (yes, more bool), fn fu
 		if yes, more := want(n); !yes || !more {
 			return storage.Visit{Stop: !more}, nil
 		}
+		if a.replaced {
+			s, err := filedAt(a.r, a.key[:], n, a.at)
+			if err != nil {
+				return visit, err
+			}
+			if s.TS > 0 {
+				more, err := a.visitVersion(n, s, fn)
+				return storage.Visit{Stop: !more, Live: true}, err
+			}
+			a.replaced = false
+		}
 		current = storage.AppendCurrent(current[:0], n)
 		value, ok, err := a.r.Get(current)
 		if err != nil {

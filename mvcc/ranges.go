@@ -4,7 +4,6 @@ import (
 	"bytes"
 
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 )
 
 // InRange reports whether a name matches the prefix and name bounds of a scanned range.
@@ -19,11 +18,7 @@ func InRange(s *op.ScannedRange, n op.Name) bool {
 // another transaction's intent in the range.
 func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Timestamp) (same bool, err error) {
 	same = true
-	lo, hi := storage.Bounds(storage.KindCurrent, s.Space, s.From, s.To)
-	err = walkCurrent(r, lo, hi, since, func(n op.Name, value []byte) (to []byte, more bool, err error) {
-		if !InRange(s, n) {
-			return NextInRange(s, n), true, nil
-		}
+	err = walkRange(r, s, since, func(n op.Name, value []byte) (to []byte, more bool, err error) {
 		cur, err := decode(value)
 		if err != nil {
 			return nil, false, err
@@ -42,21 +37,4 @@ func UnchangedRange(r Reader, s *op.ScannedRange, txn op.TxnID, since, at op.Tim
 		return nil, same, err
 	})
 	return same, err
-}
-
-// NextInRange returns the storage key at which the range may continue after n, which lies outside
-// it. That is later in n's slot or at the start of the next slot.
-func NextInRange(s *op.ScannedRange, n op.Name) []byte {
-	first := s.Start
-	if bytes.Compare(s.Prefix, first) > 0 {
-		first = s.Prefix
-	}
-	at := op.Position{Slot: n.Slot(), Name: first}
-	if op.DatabaseOf(s.Prefix) == 0 && op.DatabaseOf(n.Key) != 0 {
-		at.Name = op.AfterDatabases()
-	} else if bytes.Compare(n.Key, first) >= 0 {
-		at = op.Position{Slot: at.Slot + 1}
-	}
-	next, _ := storage.Bounds(storage.KindCurrent, s.Space, at, op.Position{})
-	return next
 }

@@ -31,8 +31,13 @@ type At struct {
 	omitValues bool // omit values
 	rules      op.ClusterVersion
 	onHidden   func(op.Name) (more bool) // may be nil
-	key        [64]byte                  // holds the storage key of a short name during a lookup
+	key        [keyBytes]byte            // holds the storage key of a short name during a lookup
+	// replaced is set when a read has had to search the history. The next name of a listing is then likely to need that too.
+	replaced bool
 }
+
+// keyBytes is enough room for most storage keys.
+const keyBytes = 96
 
 // NewAt returns the view of r at a timestamp.
 func NewAt(r Reader, at op.Timestamp) *At { return &At{r: r, at: at} }
@@ -43,7 +48,7 @@ func (a *At) WithoutValues() *At {
 	return a
 }
 
-// OnHidden makes scans call fn for each name that they omit because a Flush hides it. A scan ends if fn
+// OnHidden makes scans call fn for each name that they read and omit because a Flush hides it. A scan ends if fn
 // returns false.
 func (a *At) OnHidden(fn func(op.Name) (more bool)) { a.onHidden = fn }
 
@@ -139,11 +144,26 @@ func (a *At) selectVersion(n op.Name, s stored) (stored, error) {
 	if a.at == Latest || s.TS <= a.at {
 		return s, nil
 	}
+	a.replaced = true
 	return older(a.r, n, a.at)
+}
+
+// filedAt returns the version of a name at a timestamp if it is filed, and otherwise one with TS 0. A filed version
+// has been replaced, so no intent can affect a read of it. buf is room for a storage key.
+func filedAt(r Reader, buf []byte, n op.Name, at op.Timestamp) (stored, error) {
+	value, err := r.FiledAt(storage.AppendHistory(buf[:0], n, at))
+	if value == nil {
+		return stored{}, err
+	}
+	return decode(value)
 }
 
 // older returns the newest version in the history at or below a timestamp.
 func older(r Reader, n op.Name, at op.Timestamp) (s stored, err error) {
+	s, err = filedAt(r, make([]byte, keyBytes), n, at)
+	if s.TS > 0 || err != nil {
+		return s, err
+	}
 	err = scanHistory(r, n, at, func(newest stored) (bool, error) {
 		s = newest
 		s.Value = bytes.Clone(s.Value)
@@ -194,19 +214,31 @@ func (a *At) Scan(sp op.Space, from, to op.Position, fn func(op.Name, Record) (m
 
 // ScanKeys is Scan between two storage keys.
 func (a *At) ScanKeys(lo, hi []byte, fn func(op.Name, Record) (more bool, err error)) error {
-	return a.WalkKeys(lo, hi, func(op.Name) []byte { return nil }, fn)
+	return a.WalkKeys(lo, hi, nil, fn)
 }
 
-// WalkKeys is ScanKeys with a filter. If skip returns a storage key for a name, the scan omits the
+// WalkKeys is ScanKeys with a filter, which may be nil. If skip returns a storage key for a name, the scan omits the
 // name and continues at that key. It need not call skip for deleted names.
 func (a *At) WalkKeys(lo, hi []byte, skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) error {
-	return walkCurrent(a.r, lo, hi, a.Now(), func(n op.Name, value []byte) ([]byte, bool, error) {
-		if to := skip(n); to != nil {
+	return walkCurrent(a.r, lo, hi, a.Now(), a.visitor(skip, fn))
+}
+
+// WalkRange is WalkKeys for the names of a range.
+func (a *At) WalkRange(s *op.ScannedRange, skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) error {
+	return walkRange(a.r, s, a.Now(), a.visitor(skip, fn))
+}
+
+func (a *At) visitor(skip func(op.Name) (to []byte), fn func(op.Name, Record) (more bool, err error)) currentFunc {
+	return func(n op.Name, value []byte) (to []byte, more bool, err error) {
+		if skip != nil {
+			to = skip(n)
+		}
+		if to != nil {
 			return to, true, nil
 		}
-		more, err := a.visitCurrent(n, value, fn)
+		more, err = a.visitCurrent(n, value, fn)
 		return nil, more, err
-	})
+	}
 }
 
 // visitCurrent calls fn with the visible version of a name, if it is live. value is the name's
@@ -219,6 +251,11 @@ func (a *At) visitCurrent(n op.Name, value []byte, fn func(op.Name, Record) (mor
 	if s, err = a.selectVersion(n, s); err != nil {
 		return false, err
 	}
+	return a.visitVersion(n, s, fn)
+}
+
+// visitVersion calls fn with the version that a scan has selected, if it is live.
+func (a *At) visitVersion(n op.Name, s stored, fn func(op.Name, Record) (more bool, err error)) (more bool, err error) {
 	if a.onHidden != nil && s.flushedBy(a.at) {
 		return a.onHidden(n), nil
 	}

@@ -1,7 +1,6 @@
 package mvcc_test
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -228,7 +227,7 @@ func TestScanDatabase(t *testing.T) {
 		}
 		f.equal("in name order", fmt.Sprintf("%q", got), fmt.Sprintf("%q", names))
 		got = nil
-		f.check(at.ScanDatabase(db, op.SpaceKey, everywhere, everywhere, add))
+		f.check(at.WalkRange(&op.ScannedRange{Space: op.SpaceKey, Prefix: db.Prefix()}, nil, add))
 		slices.Sort(got)
 		f.equal("in slot order", fmt.Sprintf("%q", got), fmt.Sprintf("%q", names))
 	}
@@ -254,6 +253,11 @@ func (v *visits) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value 
 	})
 }
 
+func (v *visits) FiledAt(key []byte) ([]byte, error) {
+	v.keys++
+	return v.memory.FiledAt(key)
+}
+
 // A near revision is reached in steps, and a far one by bisection.
 func TestVersionsFromReadsLittle(t *testing.T) {
 	f := newFixture(t)
@@ -267,17 +271,6 @@ func TestVersionsFromReadsLittle(t *testing.T) {
 			t.Errorf("revision %d: %d versions were read, want at most %d (%v)", rev, r.keys, most, err)
 		}
 	}
-}
-
-// The scan of a small database seeks 64 times, and then goes only to the slots that it occupies.
-func TestScanDatabaseSkipsOthers(t *testing.T) {
-	f := newFixture(t).write(1, string(op.DB(1).Qualify([]byte("k")))+"=1")
-	for i := range 600 {
-		f.write(1, fmt.Sprintf("%s=1", op.DB(2).Qualify(fmt.Appendf(nil, "{%d}%d", i/2, i))))
-	}
-	r, c := visits{memory: f.memory}, collector{}
-	f.check(mvcc.NewAt(&r, 5).ScanDatabase(1, op.SpaceKey, everywhere, everywhere, c.record))
-	f.equal("keys found and visited", fmt.Sprint(len(c.items), r.keys), "1 67")
 }
 
 func TestNameRanges(t *testing.T) {
@@ -326,12 +319,11 @@ func TestTruncatedRecordIsDamage(t *testing.T) {
 	f, n := newFixture(t).write(1, "k=1").write(2, "k=2"), key("k")
 	f.memory.Set(storage.AppendCurrent(nil, n), []byte{1, 0, 1})
 	r, at, c := f.memory, mvcc.NewAt(f.memory, 5), &collector{}
-	lo, hi := storage.Bounds(storage.KindCurrent, op.SpaceKey, everywhere, everywhere)
 	errs := map[string]error{
 		"Scan":        at.Scan(op.SpaceKey, everywhere, everywhere, c.record),
 		"ScanCurrent": mvcc.ScanCurrent(r, op.SpaceKey, everywhere, everywhere, nil),
 		"Export":      at.Export(op.SpaceKey, everywhere, everywhere, op.Name{}, 0, never, c.record),
-		"Changes":     mvcc.Changes(r, lo, hi, &mvcc.Window{UpTo: 5}, never, nil),
+		"Changes":     mvcc.Changes(r, &op.ScannedRange{Space: op.SpaceKey}, &mvcc.Window{UpTo: 5}, never, nil),
 	}
 	_, _, errs["Get"] = at.Get(n)
 	_, errs["CountCurrent"] = mvcc.CountCurrent(r, op.SpaceKey, everywhere, everywhere)
@@ -375,25 +367,5 @@ func TestSuccessor(t *testing.T) {
 			c.add(text(rec, false))
 			return err
 		}), want)
-	}
-}
-
-func TestNextInRange(t *testing.T) {
-	slot, other := key("{s}").Slot(), op.DB(1).Qualify([]byte("{s}a"))
-	for _, c := range []struct {
-		scanned op.ScannedRange
-		name    []byte
-		want    op.Position
-	}{
-		{op.ScannedRange{Prefix: []byte("{s}b")}, []byte("{s}a"), op.Position{Slot: slot, Name: []byte("{s}b")}},
-		{op.ScannedRange{Prefix: []byte("{s}b")}, []byte("{s}c"), op.Position{Slot: slot + 1}},
-		{op.ScannedRange{Start: []byte("{s}b"), End: []byte("{s}b")}, []byte("{s}b"), op.Position{Slot: slot + 1}},
-		{op.ScannedRange{}, other, op.Position{Slot: op.Slot(other), Name: op.AfterDatabases()}},
-	} {
-		c.scanned.Space = op.SpaceKey
-		want, _ := storage.Bounds(storage.KindCurrent, op.SpaceKey, c.want, everywhere)
-		if got := mvcc.NextInRange(&c.scanned, op.Key(c.name)); !bytes.Equal(got, want) {
-			t.Errorf("after %q: got %q, want %q", c.name, got, want)
-		}
 	}
 }

@@ -50,6 +50,8 @@ type Reader interface {
 	// WalkLive is a forward Scan in which fn may skip ahead. It may omit the names that were deleted at
 	// or below a timestamp (see storage.DeadSpans). hi must not be empty.
 	WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error
+	// FiledAt returns the filed version that was current at the timestamp of a history key, or nil.
+	FiledAt(key []byte) (value []byte, err error)
 }
 
 // UnfiledReader is a Reader that can scan without the filed versions, which need no collection.

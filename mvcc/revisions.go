@@ -52,9 +52,10 @@ func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bo
 
 // searchRevision returns the newest version in the history whose revision is at most rev, or one with
 // TS 0. above is a version with a higher revision. Revisions rise with timestamps, so it bisects
-// those.
+// those. It steps back by growing distances first, because a lookup before the oldest version is slow.
 func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored, err error) {
 	// The versions at or below low have revisions of at most rev, and best is the newest of them.
+	back := op.Timestamp(1 << op.CounterBits)
 	for low := op.Timestamp(0); low+1 < above.TS; {
 		if above.Rev-rev <= nearRevisions {
 			s, found, err := stepToRevision(r, n, above.TS-1, rev)
@@ -63,7 +64,8 @@ func searchRevision(r Reader, n op.Name, above stored, rev uint64) (best stored,
 			}
 			above = s
 		}
-		middle := low + (above.TS-low)/2
+		back = min(8*back, (above.TS-low+1)/2)
+		middle := above.TS - back
 		s, err := older(r, n, middle)
 		switch {
 		case err != nil:

@@ -29,6 +29,7 @@ func keyspaceRows() []command.Row {
 
 func parseKeys(p *command.Parser) command.Request {
 	o := op.Scan{Space: op.SpaceKey, Prefix: p.DB.Prefix(), Match: p.NamePattern(), Limit: command.PageItemsMax, MaxBytes: command.PageBytesMax}
+	narrow(&o)
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		at, err := c.Snapshot(ctx)
 		if err != nil {

@@ -92,6 +92,7 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 		// A page ends after COUNT matches, so its cursor would reveal whether an omitted name matches.
 		pattern, o.Match, o.Limit = o.Match, nil, max(o.Limit, unmatchedItems)
 	}
+	narrow(&o)
 	first := o
 	r, err := c.One(ctx, &first)
 	if err != nil {
@@ -131,13 +132,16 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 	return nil
 }
 
+// narrow restricts a scan of a database's keys to the prefix of its pattern.
+func narrow(o *op.Scan) {
+	if o.Space == op.SpaceKey {
+		o.Prefix = op.DatabaseOf(o.Prefix).Qualify(glob.Prefix(o.Match))
+	}
+}
+
 // mayMatchUnreadable reports whether there is a pattern, and it may match a name that the user may not read.
 func mayMatchUnreadable(c *command.Call, pattern []byte) bool {
-	literal := pattern
-	if end := bytes.IndexAny(pattern, `*?[\`); end >= 0 {
-		literal = pattern[:end]
-	}
-	return len(pattern) > 0 && !c.Host.User().MayReadAll(literal)
+	return len(pattern) > 0 && !c.Host.User().MayReadAll(glob.Prefix(pattern))
 }
 
 var errPositionFound = errors.New("the position of the cursor was found")

@@ -41,6 +41,15 @@ type Scan struct {
 	Values   bool // return values too
 }
 
+// Range returns the names that the scan may list.
+func (o *Scan) Range() *ScannedRange {
+	s := &ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
+	if o.ByName {
+		s.Start, s.End = o.Start, o.End
+	}
+	return s
+}
+
 func (*Scan) Kind() Kind                  { return KindScan }
 func (o *Scan) Target() Name              { return Name{Space: o.Space} }
 func (o *Scan) span() (from, to Position) { return o.From, o.To }

@@ -231,10 +231,8 @@ func (d *DeadSpans) committing(writes []write) {
 			continue
 		}
 		d.set(key)
-		// An entry of the name index is dead only while its current record is. Its key is that of the
-		// record without the slot.
-		if Kind(key[0]) == KindCurrent && len(key) > 4 && NameIndexed(op.Space(key[1])) {
-			name = append(append(name[:0], byte(KindName), key[1]), key[4:]...)
+		// An entry of the name index is dead only while its current record is.
+		if name = appendNameOf(name[:0], key); len(name) > 0 {
 			d.set(name)
 		}
 	}

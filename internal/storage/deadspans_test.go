@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -210,6 +211,26 @@ func TestBatchSeesItsWriteInADeadSpan(t *testing.T) {
 	}))
 	if live != 1 {
 		t.Errorf("the batch sees %d live names, want 1", live)
+	}
+}
+
+// A write of a deleted name does not touch its entry in the name index.
+func TestBatchSeesTheNameOfItsWriteInADeadSpan(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	writeNames(t, s, 0, 100, 5)
+	r := bothOrders()[1]
+	learn(t, s, Learning{KeyRange: r})
+	for written, want := range map[int]bool{50: true, 500: false} {
+		b, seen := s.NewBatch(), false
+		b.Set(AppendCurrent(nil, numberedName(written)), nil)
+		must(t, b.WalkLive(r.Lo, AppendName(nil, numberedName(100)), 9, func(key, _ []byte) (Visit, error) {
+			seen = seen || bytes.Equal(key, AppendName(nil, numberedName(50)))
+			return Visit{}, nil
+		}))
+		b.Discard()
+		if seen != want {
+			t.Errorf("after a write of name %d, the walk visits name 50: %t, want %t", written, seen, want)
+		}
 	}
 }
 

@@ -50,6 +50,7 @@ func writeFiled(b *Batch, n uint64) {
 type keyReader interface {
 	Get(key []byte) ([]byte, bool, error)
 	Scan(lo, hi []byte, reverse, keysOnly bool, fn scanFunc) error
+	FiledAt(key []byte) ([]byte, error)
 }
 
 // checkFiled returns an error unless r has exactly the history of the first n batches.
@@ -76,6 +77,9 @@ func checkFiled(r keyReader, n uint64) error {
 		key, want := filedVersion(i)
 		var value []byte
 		value, _, err = r.Get(key)
+		if err == nil && i%2 == 0 {
+			value, err = r.FiledAt(AppendHistory(nil, filedName(i), op.Timestamp(i+filedNames-1)))
+		}
 		if exists := i >= first && i <= n; err == nil && bytes.Equal(value, want) != exists {
 			err = &wrongError{fmt.Sprintf("at batch %d: reading the version of batch %d gives %d bytes", n, i, len(value))}
 		}

@@ -138,6 +138,34 @@ func (e *engine) getFiled(v view, key []byte) (value []byte, err error) {
 	return bytes.Clone(value), nil
 }
 
+// FiledAt returns the value of the filed version that was current at the timestamp of a history key, or nil. That version
+// is the first row from the key on, but this lookup needs neither Badger nor an iterator. The value is valid like that of Get.
+func (r *reader) FiledAt(key []byte) (value []byte, err error) {
+	err = r.withView(func(v view) (err error) {
+		if err := r.s.begin(); err != nil {
+			return err
+		}
+		defer r.s.end()
+		defer r.s.recoverPanic(nil, &err)
+		wanted := searchEntry(key)
+		for _, run := range v.runs {
+			i, _ := slices.BinarySearchFunc(run, wanted, runEntry.compare)
+			if i < len(run) && run[i].filed() && history.Covers(run[i].key, run[i].value, key) {
+				if !v.hides(run[i].write) {
+					value = run[i].value
+				}
+				return nil
+			}
+		}
+		value, err = v.files.Lookup(v.floors, key, &r.filedRun)
+		if err != nil {
+			return r.s.fatal.raise(err)
+		}
+		return nil
+	})
+	return value, err
+}
+
 // readsFiles reports whether a scan must include the history files.
 func (p span) readsFiles() bool {
 	below := len(p.hi) > 0 && bytes.Compare(p.hi, historyPrefix) <= 0

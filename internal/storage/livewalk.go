@@ -37,8 +37,7 @@ func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 	}
 	return r.withView(func(v view) error {
 		w := skipper{own: r.own, hi: hi, at: at, skipped: runs.skipped}
-		// A batch may have revived a name without writing to the name index.
-		if r.own == nil || len(lo) > 0 && Kind(lo[0]) != KindName {
+		if r.own == nil || !r.own.revives(span{lo: lo, hi: hi}, v.dead) {
 			w.spans = v.dead
 		}
 		// The live index knows neither when a name was deleted nor the writes of a batch.
@@ -50,6 +49,22 @@ func (r *reader) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []b
 		}
 		return r.s.walkSkipping(v, lo, &w, visit)
 	})
+}
+
+// revives reports whether the set writes the record of a name whose entry in the name index lies in p and in a dead span.
+// Such a write need not touch the entry.
+func (s *writeSet) revives(p span, dead deadList) bool {
+	if len(dead) == 0 || len(p.lo) > 0 && Kind(p.lo[0]) != KindName {
+		return false
+	}
+	var name []byte
+	for _, w := range s.writes {
+		name = appendNameOf(name[:0], w.key)
+		if len(name) > 0 && p.holds(name) && dead.holding(name) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // LiveWalker is a Batch, a Snapshot or a reader on top of one.

@@ -31,6 +31,15 @@ func AppendName(dst []byte, n op.Name) []byte {
 	return appendEscaped(append(dst, byte(KindName), byte(n.Space)), n.Key)
 }
 
+// appendNameOf appends the key of a current record's entry in the name index, which is that of the record without the slot.
+// It appends nothing for other keys.
+func appendNameOf(dst, key []byte) []byte {
+	if len(key) <= 4 || Kind(key[0]) != KindCurrent || !NameIndexed(op.Space(key[1])) {
+		return dst
+	}
+	return append(append(dst, byte(KindName), key[1]), key[4:]...)
+}
+
 // ParseName decodes a KindName key. The result may alias the key.
 func ParseName(key []byte) (op.Name, error) {
 	if len(key) < 2 || key[0] != byte(KindName) {

@@ -1,6 +1,9 @@
 package storage
 
-import "slices"
+import (
+	"slices"
+	"sync/atomic"
+)
 
 // reader implements the reads of a Batch and of a Snapshot.
 type reader struct {
@@ -11,6 +14,8 @@ type reader struct {
 	view view
 	// ended is the error of all reads if the reader could not start or has ended.
 	ended error
+	// filedRun is the hint of history.Set.Lookup.
+	filedRun atomic.Int32
 }
 
 // withView calls fn with what the reader sees now.

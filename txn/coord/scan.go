@@ -13,10 +13,7 @@ import (
 
 // scan reads a page from the snapshot and merges the transaction's writes into it.
 func (t *tx) scan(ctx context.Context, o *op.Scan) (op.Result, error) {
-	seen := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
-	if o.ByName {
-		seen.Start, seen.End = o.Start, o.End
-	}
+	seen := *o.Range()
 	res, err := t.lockAndRead(ctx, seen, o)
 	if err != nil || res.Status != op.OK {
 		return res, err
@@ -52,7 +49,7 @@ func (t *tx) lockAndRead(ctx context.Context, s op.ScannedRange, o op.Op) (op.Re
 }
 
 // extend grows s by a range that starts within it or at its end, as consecutive pages do, and
-// reports whether it could. Validating each page separately would visit every slot each time.
+// reports whether it could. Validating each page separately could visit every slot each time.
 func extend(s, by *op.ScannedRange) bool {
 	if s.Space != by.Space || fsm.Compare(s.From, by.From) != 0 || fsm.Compare(s.To, by.To) != 0 || !bytes.Equal(s.Prefix, by.Prefix) ||
 		bytes.Compare(by.Start, s.Start) < 0 || len(s.End) > 0 && bytes.Compare(by.Start, s.End) > 0 {

@@ -1,6 +1,8 @@
 // Package glob matches byte strings against patterns as Redis does.
 package glob
 
+import "strings"
+
 // stepsMax limits the worst-case steps of greedy. Larger inputs, which are rare, use a Matcher
 // because its worst case is far better.
 const stepsMax = 1 << 20
@@ -12,6 +14,15 @@ func Match(pattern, text []byte) bool {
 		return New(pattern).Match(text)
 	}
 	return greedy(pattern, text)
+}
+
+// Prefix returns the text with which every match of a pattern begins.
+func Prefix(pattern []byte) (prefix []byte) {
+	for p := 0; p < len(pattern) && !strings.ContainsRune("*?[", rune(pattern[p])); {
+		p, _ = element(pattern, p, 0)
+		prefix = append(prefix, pattern[p-1])
+	}
+	return prefix
 }
 
 // greedy backtracks only to the last star. It does not recurse, and its time is bounded by the

@@ -42,6 +42,16 @@ func TestMatch(t *testing.T) {
 	}
 }
 
+func TestPrefix(t *testing.T) {
+	for pattern, want := range map[string]string{
+		"": "", "*a": "", "few/*": "few/", "a?b": "a", "a[bc]": "a", "plain": "plain", `a\*b*`: "a*b", `a\`: `a\`, "\xaa\xff*": "\xaa\xff",
+	} {
+		if got := Prefix([]byte(pattern)); string(got) != want {
+			t.Errorf("%q: got %q, want %q", pattern, got, want)
+		}
+	}
+}
+
 // reference is a slow matcher that is modelled on the recursive algorithm of Redis's stringmatchlen.
 func reference(p, s []byte) bool {
 	for len(p) > 0 && len(s) > 0 {

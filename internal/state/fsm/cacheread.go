@@ -157,6 +157,7 @@ func (r absenceReader) Get(key []byte) ([]byte, bool, error) {
 type noFallback struct{}
 
 func (noFallback) Get([]byte) ([]byte, bool, error) { return nil, false, errNotCached }
+func (noFallback) FiledAt([]byte) ([]byte, error)   { return nil, errNotCached }
 func (noFallback) Scan(_, _ []byte, _, _ bool, _ func(key, value []byte) (bool, error)) error {
 	return errNotCached
 }

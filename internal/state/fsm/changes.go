@@ -6,64 +6,26 @@ import (
 	"slices"
 
 	"kahuna/internal/op"
-	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
 
 // changeRowsMax limits the number of keys that one Changes examines, so that a prefix with many
 // keys and few changes cannot make it slow.
-const (
-	changeRowsMax = 100_000
-	// fewNames is the largest number of keys that are looked up one by one instead of slot by slot.
-	fewNames = op.Slots / 8
-)
+const changeRowsMax = 100_000
 
 // changes lists the versions written in a range without the change index (see indexedChanges). It
 // visits every key with the prefix and reads the history of those that have changed.
 func changes(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) (op.Result, error) {
 	l := newLister(r, at, safe, o)
+	names := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: o.Prefix}
 	if o.Exact {
 		if !InRange(o.Prefix, o.From, o.To) {
 			return l.result()
 		}
-		return l.visit(spanOf(op.Name{Space: o.Space, Key: o.Prefix}))
+		names.From = op.Position{Slot: op.Slot(o.Prefix), Name: o.Prefix}
+		names.To = op.Position{Slot: names.From.Slot, Name: append(slices.Clip(o.Prefix), 0)}
 	}
-	if storage.NameIndexed(o.Space) && slotsOf(o.From, o.To) > FewSlots {
-		spans, few, err := listed(r, o)
-		if err != nil {
-			return op.Result{}, err
-		}
-		if few {
-			return l.visit(spans...)
-		}
-	}
-	return l.visit(rangeOf(storage.KindCurrent, o.Space, o.From, o.To))
-}
-
-// listed returns one span for each key with the prefix in the range. few is false if the key index has
-// more than fewNames keys with the prefix, including those of other partitions.
-func listed(r mvcc.Reader, o *op.Changes) (spans []keyRange, few bool, err error) {
-	names := 0
-	add := func(key, _ []byte) (bool, error) {
-		n, err := storage.ParseName(key)
-		if err == nil && InRange(n.Key, o.From, o.To) {
-			spans = append(spans, spanOf(n))
-		}
-		names++
-		return names <= fewNames, err
-	}
-	for lo, hi := range mvcc.NameRanges(o.Space, o.Prefix, nil, nil) {
-		if err := r.Scan(lo, hi, false, true, add); err != nil || names > fewNames {
-			return nil, false, err
-		}
-	}
-	return spans, true, nil
-}
-
-// spanOf returns the span that contains only the current record of a name.
-func spanOf(n op.Name) keyRange {
-	current := storage.AppendCurrent(nil, n)
-	return keyRange{current, append(current, 0)}
+	return l.visit(&names)
 }
 
 func newLister(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) *lister {
@@ -76,7 +38,7 @@ func newLister(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) *lister {
 		measure = measureKey
 	}
 	page := NewOldest(int(o.Limit), int(o.MaxBytes), upTo, measure, order)
-	return &lister{r: r, at: at, safe: safe, o: o, page: page, w: mvcc.Window{Prefix: o.Prefix, Since: o.Since, UpTo: upTo}}
+	return &lister{r: r, at: at, safe: safe, o: o, page: page, w: mvcc.Window{Since: o.Since, UpTo: upTo}}
 }
 
 // lister holds the state of one Changes operation.
@@ -90,16 +52,10 @@ type lister struct {
 	next     *op.Position // where to resume, if the row limit was reached
 }
 
-// visit returns the changes of the names whose current records lie in spans.
-func (l *lister) visit(spans ...keyRange) (op.Result, error) {
-	stop := l.stop
-	if len(spans) > 1 { // They are not in slot order, so no position could resume them.
-		stop = func(op.Name) bool { return false }
-	}
-	for _, span := range spans {
-		if err := mvcc.Changes(l.r, span.lo, span.hi, &l.w, stop, l.add); err != nil {
-			return op.Result{}, err
-		}
+// visit returns the changes of the names in a range.
+func (l *lister) visit(names *op.ScannedRange) (op.Result, error) {
+	if err := mvcc.Changes(l.r, names, &l.w, l.stop, l.add); err != nil {
+		return op.Result{}, err
 	}
 	return l.result()
 }

@@ -24,7 +24,7 @@ const (
 
 // indexedChanges answers a Changes from the change index. ok is false if the index does not reach
 // back far enough, or if the caller should visit the names instead.
-func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Changes) (res op.Result, ok bool, err error) {
+func (m *Machine) indexedChanges(r mvcc.Reader, at op.Timestamp, o *op.Changes) (res op.Result, ok bool, err error) {
 	if o.Exact { // The history of one name is never more to read than the index.
 		return res, false, nil
 	}
@@ -32,7 +32,7 @@ func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Chang
 	if err != nil || !complete || o.Since < floor || !storage.ChangeIndexed(o.Space) {
 		return res, false, err
 	}
-	x := indexReader{lister: newLister(r, at, safe, o), compareAt: indexWorkFirst}
+	x := indexReader{lister: newLister(r, at, m.Safe(), o), cache: m.cache, compareAt: indexWorkFirst}
 	lo, hi := storage.ChangeBounds(o.Space, o.Since, x.w.UpTo)
 	if err := r.Scan(lo, hi, false, false, x.row); err != nil || x.abandoned {
 		return res, false, err
@@ -41,7 +41,7 @@ func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Chang
 		return res, false, err
 	}
 	// A version enters the index when its intent is resolved, which may be long after its timestamp.
-	s, found, err := LoadState(r, id)
+	s, found, err := LoadState(r, m.id)
 	if err == nil && (!found || s.Intents > 0 || !s.covers(o.From, o.To)) {
 		err = mvcc.CheckIntents(r, o.Space, o.From, o.To, o.Prefix, x.page.UpTo)
 	}
@@ -55,6 +55,7 @@ func indexedChanges(r mvcc.Reader, id uint32, at, safe op.Timestamp, o *op.Chang
 // indexReader fills a page of changes from the change index, one millisecond at a time.
 type indexReader struct {
 	*lister
+	cache *recordCache
 	// listed holds the wanted versions of the millisecond that starts at first, in any order.
 	first  op.Timestamp
 	listed []listedVersion
@@ -111,8 +112,11 @@ func (x *indexReader) fetch() error {
 	slices.SortFunc(x.listed, compareListed)
 	listed := slices.CompactFunc(x.listed, func(a, b listedVersion) bool { return compareListed(a, b) == 0 })
 	x.listed = x.listed[:0]
+	var buf [128]byte
 	for _, l := range listed {
-		v, found, err := mvcc.VersionAt(x.r, op.Name{Space: x.o.Space, Key: l.key}, l.ts)
+		n := op.Name{Space: x.o.Space, Key: l.key}
+		current, _ := x.cache.peek(storage.AppendCurrent(buf[:0], n))
+		v, found, err := mvcc.VersionAt(x.r, n, l.ts, current.Value)
 		if err != nil {
 			return err
 		}

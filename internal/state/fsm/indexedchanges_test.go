@@ -47,7 +47,7 @@ func (r *replica) compareChanges(rnd *rand.Rand, oldest op.Timestamp) (compared 
 			Space: op.SpaceKey + op.Space(rnd.IntN(4)/3), From: s.From, To: s.To, Prefix: []byte("{t}")[:3*(rnd.IntN(4)/3)],
 			Since: oldest + op.Timestamp(rnd.Int64N(int64(r.now-oldest))), Limit: 1 + rnd.Uint32N(12), MaxBytes: rnd.Uint32N(2) * 2000,
 		}
-		got, ok, err := indexedChanges(snap, r.ID(), r.now, 0, o)
+		got, ok, err := r.indexedChanges(snap, r.now, o)
 		if got, err = outcome(got, err); err != nil || !ok && got.Status == op.OK {
 			r.t.Fatalf("the index does not answer %+v: %v", o, err)
 		}
@@ -124,6 +124,11 @@ type rowCounter struct {
 func (c rowCounter) Get(key []byte) ([]byte, bool, error) {
 	*c.rows++
 	return c.Reader.Get(key)
+}
+
+func (c rowCounter) FiledAt(key []byte) ([]byte, error) {
+	*c.rows++
+	return c.Reader.FiledAt(key)
 }
 
 func (c rowCounter) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value []byte) (bool, error)) error {
@@ -272,7 +277,7 @@ func TestChangesResumeAfterTheRowLimit(t *testing.T) {
 		for from := new(op.Position); from != nil; pages++ {
 			l := newLister(snap, r.now, 0, o)
 			l.rows = changeRowsMax - 2
-			res, err := l.visit(rangeOf(storage.KindCurrent, o.Space, *from, o.To))
+			res, err := l.visit(&op.ScannedRange{Space: o.Space, From: *from, Prefix: o.Prefix})
 			r.must(err)
 			got = append(got, res.Items...)
 			from = res.Next

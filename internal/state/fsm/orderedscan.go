@@ -18,6 +18,10 @@ const (
 	FewSlots = 8
 	// listSeenMax limits the number of index entries that one page examines.
 	listSeenMax = 10_000
+	// During a flush, a page gives up the index when it has read absentFirst absent keys, and absentPerItem more for each
+	// item. A visit of the slots then costs less, because it skips those that have no key since the flush.
+	absentFirst   = 256
+	absentPerItem = 8
 )
 
 // scanByName returns the first keys of a range in key order. If there may be more, Next holds the
@@ -43,7 +47,8 @@ func slotsOf(from, to op.Position) int {
 // scanList scans the key index and skips the keys for which mine returns false.
 func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error) {
 	res := op.Result{Done: true}
-	size, seen, limit := 0, 0, max(int(o.Limit), 1)
+	size, seen, read, limit := 0, 0, 0, max(int(o.Limit), 1)
+	flushing, sparse := v.Flushing(o.Range()), false
 	var last []byte // the last key examined
 	matches := matcher(o)
 	full := func() bool {
@@ -56,7 +61,12 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 			return false, false
 		}
 		last = append(last[:0], n.Key...)
-		return mine(n) && !(o.After && bytes.Equal(n.Key, o.Start)) && matches(n.Key), true
+		yes = mine(n) && !(o.After && bytes.Equal(n.Key, o.Start)) && matches(n.Key)
+		if yes {
+			read++
+		}
+		sparse = flushing && read > absentFirst+absentPerItem*len(res.Items)
+		return yes, !sparse
 	}
 	add := func(n op.Name, r mvcc.Record) (bool, error) {
 		if full() {
@@ -75,6 +85,9 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 	for lo, hi := range mvcc.NameRanges(o.Space, o.Prefix, o.Start, o.End) {
 		if err = v.ScanNames(lo, hi, want, add); err != nil || res.Next != nil {
 			break
+		}
+		if sparse {
+			return scanSlots(v, o)
 		}
 	}
 	var intent *mvcc.IntentError

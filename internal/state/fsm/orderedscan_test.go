@@ -29,7 +29,7 @@ type listHistory struct {
 	open  map[string]open // intents by name
 	log   []partEntry     // the entries of on
 
-	intents, splits, installed, collected, pages, blocked, resolved, changes int
+	intents, splits, installed, collected, pages, blocked, resolved int
 }
 
 // partEntry is a log entry of one of a listHistory's partitions.
@@ -261,33 +261,11 @@ func (h *listHistory) compare() {
 				o.End = h.name()
 			}
 			h.same(snap, p.Machine, o, max(h.safe, h.now-op.Timestamp(h.r.IntN(60))))
-			h.sameChanges(snap, &op.Changes{Space: op.SpaceKey, Prefix: o.Prefix, From: s.From, To: s.To, Limit: o.Limit,
-				Since: max(h.safe, h.now-op.Timestamp(h.r.IntN(100)))})
 		}
 	}
 	for range 20 {
 		h.compareSettled(snap, h.name(), max(h.safe, h.now-op.Timestamp(h.r.IntN(60))))
 	}
-}
-
-// sameChanges compares the changes found through the key index with those found in the slots.
-func (h *listHistory) sameChanges(r mvcc.Reader, o *op.Changes) {
-	h.t.Helper()
-	want, err := newLister(r, h.now, 0, o).visit(rangeOf(storage.KindCurrent, o.Space, o.From, o.To))
-	all, few, listErr := listed(r, o)
-	got, gotErr := newLister(r, h.now, 0, o).visit(all...)
-	var intent *mvcc.IntentError
-	// only one method meets the intent if the other fills its page first
-	if errors.As(err, &intent) || errors.As(gotErr, &intent) {
-		return
-	}
-	if err != nil || listErr != nil || gotErr != nil || !few {
-		h.t.Fatalf("%+v: %v, %v, and %v from the slots", o, listErr, gotErr, err)
-	}
-	if d := differ(got, want); d != "" || got.TS != want.TS {
-		h.t.Fatalf("%+v: up to %d, want %d: %s", o, got.TS, want.TS, d)
-	}
-	h.changes += len(got.Items)
 }
 
 // compareSettled compares a cached read at a timestamp with the same read from the store.
@@ -339,7 +317,7 @@ func TestKeyIndexAgainstSlots(t *testing.T) {
 					h.install()
 				}
 			}
-			if h.splits == 0 || h.installed < 3 || h.collected < 50 || h.intents < 20 || h.pages < 200 || h.blocked == 0 || h.resolved < 200 || h.changes < 100 {
+			if h.splits == 0 || h.installed < 3 || h.collected < 50 || h.intents < 20 || h.pages < 200 || h.blocked == 0 || h.resolved < 200 {
 				t.Errorf("the run covered too little: %+v", *h)
 			}
 		})

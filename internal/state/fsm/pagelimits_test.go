@@ -32,6 +32,8 @@ func (l *rowList) Get(key []byte) ([]byte, bool, error) {
 	return rest[0].Value, true, nil
 }
 
+func (l *rowList) FiledAt([]byte) ([]byte, error) { return nil, nil }
+
 // Scan ignores the direction, because only the history is scanned in reverse and the list has none.
 func (l *rowList) Scan(lo, hi []byte, _, _ bool, fn func(key, value []byte) (bool, error)) error {
 	return l.WalkLive(lo, hi, 0, func(key, value []byte) (storage.Visit, error) {
@@ -122,14 +124,10 @@ func TestPagesOfHiddenKeys(t *testing.T) {
 
 func TestCountingNamesStopsAtTheLimit(t *testing.T) {
 	o := &op.Changes{Space: op.SpaceKey}
+	const fewNames = 20
 	for _, names := range []int{fewNames, fewNames + 1, fewNames + 9} {
 		rows, wantVisited := keyRows(t, names, 8), min(names, fewNames+1)
-		_, few, err := listed(rows, o)
-		if err != nil || few != (names == fewNames) || rows.visited != wantVisited {
-			t.Errorf("%d names: listed returned %v, %v after %d rows", names, few, err, rows.visited)
-		}
-		rows.visited = 0
-		few, err = fewerNames(rows, o, fewNames+1)
+		few, err := fewerNames(rows, o, fewNames+1)
 		if err != nil || few != (names == fewNames) || rows.visited != wantVisited {
 			t.Errorf("%d names: fewerNames returned %v, %v after %d rows", names, few, err, rows.visited)
 		}

@@ -33,7 +33,7 @@ func (m *Machine) Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, erro
 		r = timestampReader{r, m.cache, at}
 	}
 	if c, ok := o.(*op.Changes); ok {
-		if res, ok, err := indexedChanges(r, m.id, at, m.Safe(), c); ok || err != nil {
+		if res, ok, err := m.indexedChanges(r, at, c); ok || err != nil {
 			return outcome(res, err)
 		}
 	}
@@ -119,7 +119,8 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		return op.CountOf(n), err
 	case *op.CountDatabase:
 		var n int64
-		err := v.WithoutValues().ScanDatabase(o.DB, o.Space, o.From, o.To, countIn(&n))
+		keys := op.ScannedRange{Space: o.Space, From: o.From, To: o.To, Prefix: o.DB.Prefix()}
+		err := v.WithoutValues().WalkRange(&keys, nil, countIn(&n))
 		return op.CountOf(n), err
 	case *op.Export:
 		return export(v, o)

@@ -26,12 +26,12 @@ func scan(v *mvcc.At, o *op.Scan) (res op.Result, err error) {
 		}
 		return res.Next == nil
 	})
-	err = v.ScanDatabase(op.DatabaseOf(o.Prefix), o.Space, o.From, o.To, func(n op.Name, r mvcc.Record) (bool, error) {
+	err = v.WalkRange(o.Range(), nil, func(n op.Name, r mvcc.Record) (bool, error) {
 		if seen++; len(res.Items) >= limit || seen > scanSeenMax || o.MaxBytes > 0 && size >= int(o.MaxBytes) {
 			res.Next = &op.Position{Slot: n.Slot(), Name: clip(n.Key)}
 			return false, nil
 		}
-		if bytes.HasPrefix(n.Key, o.Prefix) && matches(n.Key) {
+		if matches(n.Key) {
 			it := item(o, n.Key, r)
 			size += len(it.Key) + len(it.Value)
 			res.Items = append(res.Items, it)
@@ -70,19 +70,14 @@ func scanSlots(v *mvcc.At, o *op.Scan) (op.Result, error) {
 		}
 		return true
 	})
-	lo, hi := storage.Bounds(storage.KindCurrent, o.Space, o.From, o.To)
-	selected := &op.ScannedRange{Space: o.Space, Prefix: o.Prefix, Start: o.Start, End: o.End}
 	skip := func(n op.Name) (to []byte) {
-		switch {
-		case page.past(n.Key) || hidden.past(n.Key):
+		if page.past(n.Key) || hidden.past(n.Key) {
 			to, _ = storage.Bounds(storage.KindCurrent, o.Space, op.Position{Slot: n.Slot() + 1}, op.Position{})
-		case !mvcc.InRange(selected, n):
-			to = mvcc.NextInRange(selected, n)
 		}
 		return to
 	}
 	matches := matcher(o)
-	err := v.WalkKeys(lo, hi, skip, func(n op.Name, r mvcc.Record) (bool, error) {
+	err := v.WalkRange(o.Range(), skip, func(n op.Name, r mvcc.Record) (bool, error) {
 		if !(o.After && bytes.Equal(n.Key, o.Start)) && matches(n.Key) {
 			page.add(item(o, n.Key, r))
 		}

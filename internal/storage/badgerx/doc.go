@@ -8,6 +8,8 @@
 //     entries and blocks a seek reads. reader.go and iterator.go know which tables a read consults,
 //     and that an iterator keeps its tables. Badger verifies neither an open index nor the framing of
 //     a block (TestDamageThatBadgerIgnores, TestDamageNeverChangesAResult).
+//   - ceiling.go parses the blocks of history files. Badger's iterator takes several times as long to find
+//     one row (TestLookup in package history).
 //   - listing.go learns of each change of the tables from the encoder that outputcheck.go wraps. Badger
 //     encodes a MANIFEST record before it applies it (TestReadsCheckNewTables).
 //   - memlog.go and files.go know Badger's file names and parse its memtable logs. DB.Sync does not

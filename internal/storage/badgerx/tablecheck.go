@@ -204,15 +204,21 @@ func (t *TableChecker) checkedEntry(x *tableIndex, block int) (indexEntry, error
 
 // checkBlock verifies a block and its index entry.
 func (t *TableChecker) checkBlock(x *tableIndex, block int) error {
+	_, err := t.checkedBlock(x, block)
+	return err
+}
+
+// checkedBlock is checkBlock, and returns the block without its checksum.
+func (t *TableChecker) checkedBlock(x *tableIndex, block int) ([]byte, error) {
 	e, err := t.checkedEntry(x, block)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	content, checksum, ok := cutLength(t.data[e.offset:][:e.length])
 	if !ok || !isChecksum(checksum, content) {
-		return t.damaged(int(e.offset), "the block does not match its checksum")
+		return nil, t.damaged(int(e.offset), "the block does not match its checksum")
 	}
-	return nil
+	return content, nil
 }
 
 // search returns the first block whose first key is above a key. It verifies the entries that Badger's

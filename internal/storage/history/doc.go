@@ -19,5 +19,5 @@
 //     the last Set that contains it is released.
 //  4. A compaction omits only hidden rows, and a hidden row never becomes visible again.
 //  5. The rows of one name have disjoint lifetimes: a version is replaced at or before the timestamp
-//     of the next one. An Iterator relies on this to leave most runs unread.
+//     of the next one. An Iterator and Lookup rely on this to leave most runs unread.
 package history

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"kahuna/internal/base/testutil/disktest"
@@ -265,6 +266,23 @@ func (s *testStore) check(sorted []string, lo, hi []byte, reverse bool) {
 	}
 }
 
+// checkLookup compares a Lookup with the model.
+func (s *testStore) checkLookup(sorted []string, key []byte, hint *atomic.Int32) error {
+	s.t.Helper()
+	var want []byte
+	if i, _ := slices.BinarySearch(sorted, string(key)); i < len(sorted) {
+		name, row := key[:len(key)-timestampBytes], s.rows[sorted[i]]
+		if sorted[i][:len(sorted[i])-timestampBytes] == string(name) && Replaced(row) > timestampOf(key) {
+			want = row
+		}
+	}
+	got, err := s.set.Lookup(s.floors, key, hint)
+	if err == nil && !bytes.Equal(got, want) {
+		s.t.Fatalf("%q: got %q, want %q", key, got, want)
+	}
+	return err
+}
+
 func (s *testStore) checkAll() {
 	s.t.Helper()
 	s.check(slices.Sorted(maps.Keys(s.rows)), nil, nil, false)
@@ -307,6 +325,7 @@ func TestAgainstModel(t *testing.T) {
 	}
 	var level uint64
 	var files int
+	var hint atomic.Int32
 	steps := 300
 	if testing.Short() || longtest.Quick() {
 		steps = 120
@@ -347,6 +366,9 @@ func TestAgainstModel(t *testing.T) {
 			s.check(sorted, randomBound(rnd, name, s.now), randomBound(rnd, other, s.now), rnd.IntN(2) == 0)
 		}
 		s.checkReset(sorted, names, resets)
+		for range 30 {
+			s.must(s.checkLookup(sorted, rowKey(testName(resets.IntN(1+resets.IntN(names))), op.Timestamp(resets.Uint64N(uint64(s.now)+2))), &hint))
+		}
 		for _, r := range s.set.runs {
 			level, files = max(level, r.level), max(files, len(r.files))
 		}
