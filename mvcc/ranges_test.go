@@ -13,7 +13,7 @@ import (
 	"kahuna/mvcc/storetest"
 )
 
-// counted counts the keys that walks and scans visit.
+// counted counts the keys that walks and scans visit, apart from the name index.
 type counted struct {
 	*storage.Snapshot
 	keys *int
@@ -28,7 +28,9 @@ func (c counted) Scan(lo, hi []byte, reverse, keysOnly bool, fn func(key, value 
 
 func (c counted) WalkLive(lo, hi []byte, at op.Timestamp, fn func(key, value []byte) (storage.Visit, error)) error {
 	return c.Snapshot.WalkLive(lo, hi, at, func(key, value []byte) (storage.Visit, error) {
-		*c.keys++
+		if storage.Kind(key[0]) != storage.KindName {
+			*c.keys++
+		}
 		return fn(key, value)
 	})
 }

@@ -17,7 +17,7 @@ import (
 // not depend on whether a query succeeds, and a log entry may use it.
 const (
 	// The first query follows passedFirst records, and the next one queryGrowth times as many.
-	passedFirst = 16
+	passedFirst = 4
 	queryGrowth = 4
 	// namesPerPassed and changesPerPassed are how many entries of each index cost about as much as a passed record.
 	namesPerPassed   = 4

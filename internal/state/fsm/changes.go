@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"sort"
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
@@ -123,11 +124,12 @@ func NewOldest[T any](
 
 // Add adds an element, unless its timestamp is above UpTo.
 func (p *Oldest[T]) Add(v T) {
-	at, bytes := p.measure(&v)
+	all := append(p.all, v) // A pointer to v would move it to the heap.
+	at, bytes := p.measure(&all[len(p.all)])
 	if at > p.UpTo {
 		return
 	}
-	p.all, p.bytes = append(p.all, v), p.bytes+bytes
+	p.all, p.bytes = all, p.bytes+bytes
 	if len(p.all) > p.cutAt || p.maxBytes > 0 && p.bytes > p.cutBytes {
 		p.cut()
 		p.cutAt, p.cutBytes = len(p.all)+p.limit, p.bytes+p.maxBytes
@@ -136,7 +138,7 @@ func (p *Oldest[T]) Add(v T) {
 
 // cut discards the elements beyond the limits.
 func (p *Oldest[T]) cut() {
-	slices.SortFunc(p.all, func(a, b T) int { return p.order(&a, &b) })
+	sort.Slice(p.all, func(i, j int) bool { return p.order(&p.all[i], &p.all[j]) < 0 })
 	size, last := 0, op.Timestamp(0)
 	for i := range p.all {
 		at, bytes := p.measure(&p.all[i])

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sort"
 
+	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
 )
 
@@ -21,7 +22,10 @@ func (t *TableChecker) Ceiling(buf, key []byte) (found, value []byte, err error)
 	}
 	// The search ends between two entries that it has compared with the key. If those are intact, its result is right.
 	blocks := len(x.entrySums)
-	after := sort.Search(blocks, func(i int) bool { return bytes.Compare(x.entry(i).firstKey, key) > 0 })
+	after := sort.Search(blocks, func(i int) bool {
+		var e fb.BlockOffset
+		return x.mapped.Offsets(&e, i) && bytes.Compare(e.KeyBytes(), key) > 0
+	})
 	if after < blocks {
 		_, err = t.checkedEntry(x, after)
 	}
