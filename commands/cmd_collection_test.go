@@ -78,7 +78,7 @@ func values(reply string) string {
 func TestSmallRepliesNeedSmallReads(t *testing.T) {
 	c, resultBytes := largeCollections(t, command.Limits{})
 	for line, want := range map[string]string{
-		"HKEYS h": "b a c", "HRANDFIELD h 3": "b a c", "HSCAN h 0 NOVALUES": "0 b a c", "HSTRLEN h a": "50000", "HSTRLEN h d": "0",
+		"HKEYS h": "b a c", "HRANDFIELD h 3": "b a c", "HSCAN h 0 NOVALUES": "0 a b c", "HSTRLEN h a": "50000", "HSTRLEN h d": "0",
 		"HEXISTS h a": "1", "HEXISTS h d": "0", "MGET h l": "$-1 $-1", "OBJECT ENCODING h": "hashtable", "MEMORY USAGE h": "150145",
 		"SINTERCARD 2 s odd LIMIT 10": "10", "ZINTERCARD 2 z s LIMIT 3": "3", "SINTERCARD 1 s": "9000",
 		"SORT l BY nosort LIMIT 4095 3": "1665 1672 1679", "SORT l BY nosort DESC LIMIT 0 2": "8993 8986",

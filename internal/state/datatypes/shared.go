@@ -36,11 +36,12 @@ type members interface {
 	// packAll returns all elements in the usual order of the type.
 	packAll() packed
 	// small reports whether a scan returns the whole collection in one call.
-	small() bool
+	small(op.ClusterVersion) bool
 }
 
-// smallLen is the length up to which Redis returns a whole set or sorted set from one scan call.
-const smallLen = 128
+// Redis returns a whole set or sorted set of up to smallLen members from one scan call, and a whole hash of up to
+// smallHashLen fields. smallHashBytes is the size of such a hash if each field and value has Redis's limit of 64 bytes.
+const smallLen, smallHashLen, smallHashBytes = 128, 512, 1 + 2*smallHashLen*(1+64)
 
 // hashMembers is a hash. Its values read as empty unless values is set.
 type hashMembers struct {
@@ -56,7 +57,12 @@ func (h hashMembers) pack(p *packed, from, to int) {
 
 func (h hashMembers) packAll() packed { return h.Flat(h.values) }
 
-func (h hashMembers) small() bool { return h.Bytes() <= collection.FlatBytesMax }
+func (h hashMembers) small(rules op.ClusterVersion) bool {
+	if rules < op.V10 {
+		return h.Bytes() <= collection.FlatBytesMax
+	}
+	return h.Len() <= smallHashLen && h.Bytes() <= smallHashBytes
+}
 
 type setMembers struct{ *collection.Set }
 
@@ -67,7 +73,9 @@ func (s setMembers) pack(p *packed, from, to int) {
 }
 
 func (s setMembers) packAll() packed { return readRange(s, 0, s.Len(), s.Range(0, s.Len())) }
-func (s setMembers) small() bool     { return s.Len() <= smallLen && s.Bytes() <= scanBytes }
+func (s setMembers) small(op.ClusterVersion) bool {
+	return s.Len() <= smallLen && s.Bytes() <= scanBytes
+}
 
 type sortedMembers struct{ *collection.SortedSet }
 
@@ -80,7 +88,9 @@ func (z sortedMembers) pack(p *packed, from, to int) {
 }
 
 func (z sortedMembers) packAll() packed { return readScored(z.SortedSet, 0, z.Len(), false) }
-func (z sortedMembers) small() bool     { return z.Len() <= smallLen && z.Bytes() <= scanBytes }
+func (z sortedMembers) small(op.ClusterVersion) bool {
+	return z.Len() <= smallLen && z.Bytes() <= scanBytes
+}
 
 // read calls rule with the collection at a key. A list has no members, so only its length is read.
 func read(v mvcc.View, key []byte, typ op.Type, noValues bool, rule func(members) op.Result) (op.Result, error) {
@@ -115,7 +125,7 @@ func sample(m members, o *op.Sample) op.Result {
 const scanChunk, scanBytes, longElementBytes = 16, 1 << 20, 512
 
 func scan(m members, o *op.ScanElements, rules op.ClusterVersion) op.Result {
-	if len(o.From) == 0 && m.small() {
+	if len(o.From) == 0 && m.small(rules) {
 		return op.Result{Value: m.packAll()}
 	}
 	var p packed

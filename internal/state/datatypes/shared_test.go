@@ -8,6 +8,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
+	"kahuna/internal/state/hashes"
 	"kahuna/mvcc/viewtest"
 )
 
@@ -85,5 +86,29 @@ func TestOversizedStoreKeepsKey(t *testing.T) {
 	o := &op.Store{Key: []byte("s"), Type: types['s'], Elements: slices.Repeat([]op.Scored{member}, 1024)}
 	if res := viewtest.Exec(t, v, o, Run); res.Status != op.CollectionFull {
 		t.Errorf("status %d, want CollectionFull", res.Status)
+	}
+}
+
+// A hash comes in one page if Redis could store it as a listpack. Log entries below version 10 keep their limit.
+func TestSmallHashComesInOnePage(t *testing.T) {
+	for _, c := range []struct {
+		rules                    op.ClusterVersion
+		fields, valueBytes, want int
+	}{
+		{op.V10, smallHashLen, 64, smallHashLen},
+		{op.V10, smallHashLen + 1, 1, 10},
+		{op.V10, smallHashLen, 65, 10},
+		{op.V9, smallHashLen + 1, 65, smallHashLen + 1},
+	} {
+		v, fill := viewtest.New(), &op.HashSet{Key: []byte("h"), MaxBytes: 1 << 20}
+		v.Rules = c.rules
+		for i := range c.fields {
+			fill.Fields = append(fill.Fields, op.Field{Name: fmt.Appendf(nil, "%064d", i), Value: make([]byte, c.valueBytes)})
+		}
+		viewtest.Exec(t, v, fill, hashes.Run)
+		res := viewtest.Exec(t, v, &op.ScanElements{Key: fill.Key, Type: op.TypeHash, Count: 10}, Run)
+		if got := len(elements(res.Value, op.TypeHash)); got != c.want || (res.Next == nil) != (got == c.fields) {
+			t.Errorf("%+v: the first page has %d fields and the cursor %v", c, got, res.Next)
+		}
 	}
 }
