@@ -28,8 +28,9 @@ func leaseRows() []command.Row {
 		{Name: "revoke", Arity: -3, Flags: "write", Syntax: "id [HOLDER holder]", Complexity: command.Linear("attached names"), Parse: parseLeaseRevoke,
 			Summary: "End a lease, and delete its keys and release its locks at one timestamp. Returns their number, or nil " +
 				"if it has ended. With HOLDER it fails if the lease has another holder."},
-		{Name: "info", Arity: 3, Flags: "readonly", Syntax: "id", Complexity: command.Linear("attached names"), Parse: parseLeaseInfo,
-			Summary: "Return a lease's id, remaining ttl-ms and numbers of keys and locks as a map, or nil if it has ended."},
+		{Name: "info", Arity: -3, Flags: "readonly", Syntax: "id [NOCOUNTS]", Complexity: command.Linear("attached names"), Parse: parseLeaseInfo,
+			Summary: "Return a lease's id, remaining ttl-ms and numbers of keys and locks as a map, or nil if it has ended. " +
+				"Counting reads every name. NOCOUNTS omits both numbers, and reads one record."},
 		{Name: "names", Arity: -3, Flags: "readonly", Syntax: "id [AFTER cursor] [LIMIT count]", Complexity: data.ScanComplexity,
 			Parse: parseLeaseNames,
 			Summary: "Return the cursor for the next AFTER (nil on the last page) and one page of a lease's keys and locks, each " +
@@ -269,18 +270,20 @@ func leaseRead(get *op.LeaseGet, write func(ctx context.Context, at *command.Cal
 
 func parseLeaseInfo(p *command.Parser) command.Request {
 	get := &op.LeaseGet{ID: command.TakeLeaseID(p), Caller: p.Host.Caller()}
+	counts := !p.Is("NOCOUNTS")
+	p.End()
 	return leaseRead(get, func(ctx context.Context, at *command.Call, lease *op.Result) error {
-		keys, holds, err := lessor.Count(ctx, at.Doer, get.ID)
-		if err != nil {
-			return err
-		}
 		if at.InTxn { // Only the leader knows the remaining time.
 			if now := at.Backend.Do(ctx, []op.Op{get})[0]; now.Done && now.TS == lease.TS {
 				lease.SetTTLMilli(now.TTLMilli())
 			}
 		}
-		at.Reply(command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.TTLMilli()}, {"keys", keys}, {"locks", holds}})
-		return nil
+		info := command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.TTLMilli()}}
+		if !counts {
+			return at.ReplyUnless(info, nil)
+		}
+		keys, holds, err := lessor.Count(ctx, at.Doer, get.ID)
+		return at.ReplyUnless(append(info, command.Map{{"keys", keys}, {"locks", holds}}...), err)
 	})
 }
 
