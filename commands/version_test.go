@@ -28,3 +28,26 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 		t.Errorf("SET at version 10: %q", got)
 	}
 }
+
+// The commands that omit a long string reply the same at both cluster versions.
+func TestLongStringAtBothVersions(t *testing.T) {
+	r := newFixture(command.Limits{})
+	c := r.client(1, 2)
+	c.do(t, "SET k "+strings.Repeat("1", 2000))
+	c.do(t, "SET short "+strings.Repeat("x", 44))
+	c.do(t, "RPUSH list a")
+	for line, want := range map[string]string{
+		"STRLEN k": ":2000", `SETRANGE k 5 ""`: ":2000", "STRLEN nosuch": ":0", "STRLEN list": "-WRONGTYPE", "MEMORY USAGE k": ":2129",
+		"OBJECT ENCODING k": "$3\r\nraw", "OBJECT ENCODING short": "$6\r\nembstr", "OBJECT REFCOUNT k": ":1",
+	} {
+		for _, r.fake.behind = range []bool{true, false} {
+			if got := c.do(t, line); !strings.HasPrefix(got, want) {
+				t.Errorf("%s, at version 9 %t: got %q, want %q", line, r.fake.behind, got, want)
+			}
+		}
+	}
+	r.fake.behind = true
+	if got := c.do(t, "KHISTORY k MAXBYTES 10"); !strings.Contains(got, "requires cluster version 10") {
+		t.Errorf("KHISTORY MAXBYTES at version 9: %q", got)
+	}
+}

@@ -89,7 +89,7 @@ func TestImportNeverLowersRevision(t *testing.T) {
 		c.rec.Type = op.TypeString
 		f.check(w.Import(key(c.name), c.rec))
 		f.check(w.Flush(f.writer()))
-		got, err := mvcc.Current(f.memory, key(c.name))
+		got, err := mvcc.Current(f.memory, key(c.name), 0)
 		f.check(err)
 		f.equal(fmt.Sprint(c), text(got, false), c.want)
 	}

@@ -11,7 +11,8 @@ import (
 
 // Current returns the newest version of a name, even if it is a tombstone or has expired. Its TS is
 // 0 if there is none. A flushed version is a tombstone. An intent on the name is an *IntentError.
-func Current(r Reader, n op.Name) (Record, error) {
+// stringBytesMax works as in At.OmitStringsAbove.
+func Current(r Reader, n op.Name, stringBytesMax uint32) (Record, error) {
 	s, _, err := load(r, n)
 	if err != nil {
 		return Record{}, err
@@ -22,6 +23,7 @@ func Current(r Reader, n op.Name) (Record, error) {
 	if s.flushedAt != 0 {
 		return Record{TS: s.TS, Rev: s.Rev, Type: s.Type, Deleted: true}, nil
 	}
+	s.omitString(stringBytesMax)
 	err = s.loadValue(r, n)
 	return s.Record, err
 }

@@ -26,12 +26,13 @@ const Latest op.Timestamp = 0
 // Reader must contain every write at or below the timestamp, except for unresolved intents. It is
 // not safe for concurrent use.
 type At struct {
-	r          Reader
-	at         op.Timestamp
-	omitValues bool // omit values
-	rules      op.ClusterVersion
-	onHidden   func(op.Name) (more bool) // may be nil
-	key        [keyBytes]byte            // holds the storage key of a short name during a lookup
+	r              Reader
+	at             op.Timestamp
+	omitValues     bool   // omit values
+	stringBytesMax uint32 // see OmitStringsAbove
+	rules          op.ClusterVersion
+	onHidden       func(op.Name) (more bool) // may be nil
+	key            [keyBytes]byte            // holds the storage key of a short name during a lookup
 	// replaced is set when a read has had to search the history. The next name of a listing is then likely to need that too.
 	replaced bool
 }
@@ -47,6 +48,10 @@ func (a *At) WithoutValues() *At {
 	a.omitValues = true
 	return a
 }
+
+// OmitStringsAbove makes reads leave out longer strings and set Record.OmittedBytes. 0 means no limit. Unlike
+// after WithoutValues, a read fails if the value is no longer stored.
+func (a *At) OmitStringsAbove(bytes uint32) { a.stringBytesMax = bytes }
 
 // OnHidden makes scans call fn for each name that they read and omit because a Flush hides it. A scan ends if fn
 // returns false.
@@ -118,6 +123,7 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 	if s.lost {
 		return Record{}, false, ErrCollected
 	}
+	s.omitString(a.stringBytesMax)
 	if err := s.loadValue(a.r, n); err != nil {
 		return Record{}, false, err
 	}

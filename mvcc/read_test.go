@@ -29,7 +29,7 @@ func TestCurrentRecords(t *testing.T) {
 	} {
 		n := key("{k}" + name)
 		got := f.read(func(r mvcc.Reader, c *collector) error {
-			rec, err := mvcc.Current(r, n)
+			rec, err := mvcc.Current(r, n, 0)
 			c.add(text(rec, false))
 			for _, at := range []op.Timestamp{4, 5} {
 				if rec.LiveAt(at) {

@@ -188,6 +188,14 @@ func decodeCurrent(key, value []byte) (n op.Name, s stored, err error) {
 
 func chunkCount(bytes uint64) uint16 { return uint16((bytes + chunkBytes - 1) / chunkBytes) }
 
+// omitString leaves out a string of more than bytesMax, so that loadValue does not read it. 0 means no limit.
+func (s *stored) omitString(bytesMax uint32) {
+	size := max(uint32(s.chunks), uint32(len(s.Value)))
+	if s.Type == op.TypeString && bytesMax > 0 && size > bytesMax {
+		s.Value, s.chunks, s.OmittedBytes = nil, 0, size
+	}
+}
+
 // loadValue reads the value if it is chunked.
 func (s *stored) loadValue(r Reader, n op.Name) (err error) {
 	if s.chunks > 0 && s.Value == nil {

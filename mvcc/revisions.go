@@ -44,6 +44,7 @@ func (a *At) VersionsFrom(n op.Name, rev uint64, fn func(r Record, lost bool) (m
 func (a *At) skipsRevision(newer, older uint64) bool { return a.rules >= op.V3 && older+1 < newer }
 
 func (a *At) visit(n op.Name, s stored, fn func(Record, bool) (bool, error)) (bool, error) {
+	s.omitString(a.stringBytesMax)
 	if err := s.loadValue(a.r, n); err != nil {
 		return false, err
 	}

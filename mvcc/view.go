@@ -8,12 +8,17 @@ type Record struct {
 	Rev      uint64       // counts the name's writes, starting at 1
 	Type     op.Type
 	Deleted  bool
-	NoRev    bool         // the value is not retained in the history
-	Editable bool         // see View; it is not stored
-	ExpireAt op.Timestamp // absent from this time on; 0 means never
-	Lease    op.LeaseID   // the lease whose end deletes the key; only strings have one
-	Value    []byte
+	NoRev    bool // the value is not retained in the history
+	Editable bool // see View; it is not stored
+	// OmittedBytes is the size of a value that the read has left out, or 0. It is not stored.
+	OmittedBytes uint32
+	ExpireAt     op.Timestamp // absent from this time on; 0 means never
+	Lease        op.LeaseID   // the lease whose end deletes the key; only strings have one
+	Value        []byte
 }
+
+// ValueBytes returns the size of the value, even if the read has left it out.
+func (r *Record) ValueBytes() int { return len(r.Value) + int(r.OmittedBytes) }
 
 // View is the state that one operation reads and writes. Packages locks, sequencer and keys use
 // only this interface, so they behave the same in a log entry, in a Multi and on a transaction's

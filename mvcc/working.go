@@ -172,7 +172,9 @@ func (w *Working) Stat(n op.Name) (Record, bool, error) {
 		return Record{}, false, err
 	}
 	if w.version >= op.V3 && !r.written && r.old.liveAt(w.end) {
-		return r.old.Record, true, nil
+		s := r.old
+		s.omitString(inlineBytesMax)
+		return s.Record, true, nil
 	}
 	return w.Get(n)
 }

@@ -153,7 +153,7 @@ func TestCounter(t *testing.T) {
 	f := newFixture(t)
 	for i, want := range []string{"2 1", "1 1", "0 0"} {
 		f.check(f.writer().AddToCounter(key("n"), []int64{2, -1, -1}[i], op.Timestamp(i+1)))
-		rec, err := mvcc.Current(f.memory, key("n"))
+		rec, err := mvcc.Current(f.memory, key("n"), 0)
 		f.check(err)
 		f.equal("value and timestamp", fmt.Sprint(mvcc.CounterValue(rec), rec.TS), want)
 	}

@@ -27,11 +27,11 @@ func keyRows() []command.Row {
 			command.Row{Name: "kget", Arity: -2, Flags: "readonly fast", Syntax: "key [REV revision | ASOF time] [META]", Parse: parseKGet,
 				Summary: "Return a key's value, now or at an earlier revision or time. A collection is returned whole. META " +
 					"returns a map of value, revision, timestamp and ttl-ms, with lease for an attached key and type for a collection."},
-			command.Row{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision]",
+			command.Row{Name: "khistory", Arity: -2, Flags: "readonly", Syntax: "key [COUNT count] [BEFORE revision] [MAXBYTES bytes]",
 				Complexity: command.Linear("versions"), Parse: parseKHistory,
 				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
 					"deletion and omitted for a replaced NOREV version. BEFORE lists only lower revisions: pass the last " +
-					"revision of one page to get the next."},
+					"revision of one page to get the next. MAXBYTES omits larger values without reading them, and needs cluster version 10."},
 			command.Row{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Parse: data.ParseTTL(command.Milli), Summary: "Same as PTTL."},
 			command.Row{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", Parse: parseKExists,
 				Summary: "Return 1 if a key exists, otherwise 0."},
@@ -179,18 +179,21 @@ func parseKDel(p *command.Parser) command.Request {
 // history is an error and is not silently truncated.
 func parseKHistory(p *command.Parser) command.Request {
 	key, limit := p.Lookup(), int64(p.Limits.HistoryItems)
-	var count, before int64
-	if p.Is("COUNT") {
-		count = p.Positive(limit)
+	var count, before, bytesMax int64
+	for p.More() {
+		switch {
+		case count == 0 && p.Is("COUNT"):
+			count = p.Positive(limit)
+		case before == 0 && p.Is("BEFORE"):
+			before = p.Positive(math.MaxInt64)
+		case bytesMax == 0 && p.Is("MAXBYTES"):
+			bytesMax = p.Positive(math.MaxUint32)
+			p.Require(op.V10, "KHISTORY MAXBYTES")
+		default:
+			p.Fail(command.ErrSyntax)
+		}
 	}
-	if p.Is("BEFORE") {
-		before = p.Positive(math.MaxInt64)
-	}
-	if count == 0 && p.Is("COUNT") {
-		count = p.Positive(limit)
-	}
-	p.End()
-	page := op.History{Key: key, Limit: uint32(cmp.Or(count, limit+1))}
+	page := op.History{Key: key, Limit: uint32(cmp.Or(count, limit+1)), ValueBytesMax: uint32(bytesMax)}
 	var o op.Op = &page
 	if before > 0 {
 		o = &op.HistoryBefore{History: page, Before: uint64(before)}

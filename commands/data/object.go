@@ -43,19 +43,30 @@ func objectRows() []command.Row {
 // parseObject returns a parser that calls reply for an existing key and writes nil otherwise.
 func parseObject(reply command.ReplyFunc) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
-		return command.One(command.ReadValue(p.Lookup(), compactBytesMax), command.IfFound(reply))
+		return command.One(&op.GetRaw{Key: p.Lookup()}, command.IfFound(reply))
 	}
 }
 
+// readShortValue returns a read that omits a collection above flatBytesMax, and may omit a string above embeddedBytes.
+func readShortValue(p *command.Parser, flatBytesMax uint32) *op.GetRaw {
+	o := command.ReadValue(p.Lookup(), flatBytesMax)
+	if p.Backend.ClusterVersion() >= op.V10 {
+		o.StringBytesMax = embeddedBytes
+	}
+	return o
+}
+
 func parseObjectEncoding(p *command.Parser) command.Request {
-	return parseObject(func(w *resp.Writer, a command.ReplyInput) {
-		r := a.First()
-		if kind := r.Key().Type; kind.IsCollection() {
-			w.BulkString(collectionEncoding(kind, r.Value))
-			return
+	return command.One(readShortValue(p, compactBytesMax), command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
+		switch r := a.First(); {
+		case r.Key().Type.IsCollection():
+			w.BulkString(collectionEncoding(r.Key().Type, r.Value))
+		case r.Key().OmittedBytes > 0:
+			w.BulkString("raw")
+		default:
+			w.BulkString(encoding(r.Value))
 		}
-		w.BulkString(encoding(r.Value))
-	})(p)
+	}))
 }
 
 // Limits up to which Redis uses its compact encodings by default.
@@ -112,13 +123,13 @@ func parseObjectIdle(p *command.Parser) command.Request {
 }
 
 func parseMemoryUsage(p *command.Parser) command.Request {
-	key := p.Lookup()
+	read := readShortValue(p, 1)
 	if p.Is("SAMPLES") && p.Int() < 0 {
 		p.Fail(command.ErrSyntax)
 	}
 	p.End()
-	return command.One(command.ReadString(key), command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
-		w.Int(int64(len(key)+len(a.First().Value)+nameOverheadBytes) + a.First().Key().OmittedBytes)
+	return command.One(read, command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
+		w.Int(int64(len(read.Key)+len(a.First().Value)+nameOverheadBytes) + a.First().Key().OmittedBytes)
 	}))
 }
 

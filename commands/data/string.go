@@ -84,8 +84,14 @@ func parseGet(p *command.Parser) command.Request {
 	return command.Request{Ops: get.ops[:], Reply: command.ReplyValue}
 }
 
-func parseStrlen(p *command.Parser) command.Request {
-	return command.One(&op.Get{Key: p.Lookup()}, func(w *resp.Writer, a command.ReplyInput) { w.Int(int64(len(a.First().Value))) })
+func parseStrlen(p *command.Parser) command.Request { return stringLengthRequest(p, p.Lookup()) }
+
+// stringLengthRequest returns the request for the length of a string.
+func stringLengthRequest(p *command.Parser, key []byte) command.Request {
+	if p.Backend.ClusterVersion() >= op.V10 {
+		return command.One(&op.StringLength{Key: key}, command.ReplyInt)
+	}
+	return command.One(&op.Get{Key: key}, func(w *resp.Writer, a command.ReplyInput) { w.Int(int64(len(a.First().Value))) })
 }
 
 func parseGetRange(p *command.Parser) command.Request {
@@ -200,7 +206,7 @@ func parseSetRange(p *command.Parser) command.Request {
 	case offset < 0:
 		p.Fail(errOffset)
 	case len(value) == 0:
-		return command.One(&op.Get{Key: key}, func(w *resp.Writer, a command.ReplyInput) { w.Int(int64(len(a.First().Value))) })
+		return stringLengthRequest(p, key)
 	case offset > int64(limit) || int(offset)+len(value) > limit:
 		p.Fail("ERR string exceeds maximum allowed size: " + command.TooLarge("value", limit))
 	}

@@ -18,6 +18,7 @@ const (
 	KindPutRaw        Kind = 70
 	KindGetRaw        Kind = 71
 	KindAbsent        Kind = 72
+	KindStringLength  Kind = 73
 )
 
 func init() {
@@ -31,6 +32,7 @@ func init() {
 	register[PutRaw](Info{})
 	register[Get](Info{Flags: PointRead | ReplicaRead})
 	register[GetRaw](Info{Flags: PointRead})
+	register[StringLength](Info{Flags: PointRead | ReplicaRead, MinVersion: V10})
 	register[Absent](Info{Flags: Precondition})
 	register[History](Info{Flags: Standalone})
 	register[HistoryBefore](Info{Flags: Standalone})
@@ -235,11 +237,23 @@ type GetRaw struct {
 	Values bool
 	// FlatBytesMax, if not 0, lowers the size above which the current value of a collection is omitted.
 	FlatBytesMax uint32 `codec:"-" since:"3"`
+	// StringBytesMax, if not 0, allows the read to omit a longer current string. Key then has its size.
+	StringBytesMax uint32 `codec:"-" since:"10"`
 }
 
 func (*GetRaw) Kind() Kind     { return KindGetRaw }
 func (o *GetRaw) Target() Name { return Key(o.Key) }
 func (o *GetRaw) size() int    { return headBytes + nameSize(o.Target()) }
+
+// StringLength reads the length of a string, without its value. Result: Found, and Int is the length.
+type StringLength struct {
+	read
+	Key []byte
+}
+
+func (*StringLength) Kind() Kind     { return KindStringLength }
+func (o *StringLength) Target() Name { return Key(o.Key) }
+func (o *StringLength) size() int    { return headBytes + nameSize(o.Target()) }
 
 // History lists the revisions of a key, newest first. Result: Items, where a deletion has Deleted
 // set.
@@ -247,6 +261,8 @@ type History struct {
 	read
 	Key   []byte
 	Limit uint32
+	// ValueBytesMax, if not 0, makes a larger value Lost, and saves reading it.
+	ValueBytesMax uint32 `codec:"-" since:"10"`
 }
 
 func (*History) Kind() Kind     { return KindHistory }
@@ -271,6 +287,8 @@ type Version struct {
 	read
 	Name Name
 	Full bool
+	// StringBytesMax, if not 0, makes Full omit a longer string. Key then has its size.
+	StringBytesMax uint32 `codec:"-" since:"10"`
 }
 
 func (*Version) Kind() Kind     { return KindVersion }

@@ -8,7 +8,7 @@ package op
 type KeyResult struct {
 	Type  Type
 	Lease LeaseID
-	// OmittedBytes is the size of a collection that is too large to return as one value, or 0.
+	// OmittedBytes is the size of a value that the read has left out because it is too large, or 0.
 	OmittedBytes int64
 }
 

@@ -318,6 +318,18 @@ func TestPageContents(t *testing.T) {
 	v.expect("/ui/nothing", 404, "no such page")
 }
 
+// The page of a large value reads no whole version, so it still lists all revisions.
+func TestHistoryOfLargeValues(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	v.do("HSET", "large", "f", strings.Repeat("x", 3<<20))
+	for i := range 7 {
+		v.do("HSET", "large", "g", fmt.Sprint(i))
+	}
+	v.do("HDEL", "large", "f")
+	v.expect("/ui/keys/key?name=large", 200, "too large to compare", "so the whole value is shown", "created", "!Older versions")
+}
+
 func TestStreamPage(t *testing.T) {
 	t.Parallel()
 	v := start(t).visit()

@@ -50,6 +50,7 @@ func TestGuardsAtTheLeader(t *testing.T) {
 		w.testCancelledRequest()
 		w.testRecordedReplies()
 		w.testPages()
+		w.testLongString()
 		w.testBusyKey()
 		w.testSteps()
 		w.testStepsOnPages()

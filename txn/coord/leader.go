@@ -346,7 +346,7 @@ func (a *atLeader) read(ctx context.Context, id op.Name) (*name, error) {
 	if len(reads.Versions)+len(reads.Digests) >= leaderNamesMax || t.set.bytes+t.set.cache.bytes+t.set.pages.bytes > t.c.o.BytesMax {
 		return nil, errDeclined
 	}
-	r, inFlight, err := a.readCurrent(ctx, id)
+	r, inFlight, err := a.readCurrent(ctx, id, t.c.stringLimit(id, t.lazy))
 	if err != nil {
 		return nil, err
 	}
@@ -372,10 +372,10 @@ func hasLeaseTimes(n op.Name) bool {
 
 // readCurrent is Latch.Read, but waits for the transaction behind an intent. A read does not wait for a read intent, so
 // it leaves the job to a path whose writes do.
-func (a *atLeader) readCurrent(ctx context.Context, id op.Name) (mvcc.Record, bool, error) {
+func (a *atLeader) readCurrent(ctx context.Context, id op.Name, stringBytesMax uint32) (mvcc.Record, bool, error) {
 	var awaited op.TxnID
 	for {
-		r, inFlight, err := a.latch.Read(ctx, id)
+		r, inFlight, err := a.latch.Read(ctx, id, stringBytesMax)
 		if err == keyqueue.ErrKeyBusy {
 			a.busy = id.Key
 		}

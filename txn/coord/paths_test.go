@@ -90,9 +90,12 @@ func (w *twins) draw(keys []string, alone bool) {
 			anyOp(w.rng, key), anyOp(w.rng, key), anyOp(w.rng, key), anyOp(w.rng, key),
 			&op.Set{Key: key, Value: []byte("leased"), Lease: 7},
 			&op.Delete{Key: key},
+			&op.Set{Key: key, Value: []byte(longString)},
+			&op.StringLength{Key: key},
+			&op.GetRaw{Key: key},
 			&op.ListPush{Key: key, Elements: [][]byte{make([]byte, 3000), make([]byte, 3000), fmt.Append(nil, len(w.ops))}},
 			&op.ListPop{Key: key, Left: true, Count: 1},
-		}[w.rng.IntN(8)]
+		}[w.rng.IntN(11)]
 		if alone || o.Target().Space != op.SpaceLock && !op.Is(o, op.Standalone) {
 			w.ops = append(w.ops, o)
 		}

@@ -14,6 +14,7 @@ import (
 
 // A function reads its keys one by one, and each read is a round trip. So an attempt first reads the keys
 // that its Job is expected to use, all together. A key joins the working set only when the function uses it.
+// These reads include the values, because a second read for each long string would cost a round trip.
 //
 // The first attempt of a job across partitions does not even wait for a snapshot timestamp. Its reads are
 // unvalidated: they return the current versions, which need not belong to one state. Nothing depends on
@@ -88,7 +89,7 @@ func (c *Coordinator) prefetch(ctx context.Context, at op.Timestamp, names []op.
 	ctx, cancel := context.WithTimeout(ctx, c.paced(prefetchTimeout))
 	defer cancel()
 	read := make(map[string]prefetched, len(names))
-	for i, out := range c.router.ReadAt(ctx, at, versionReads(names), true) {
+	for i, out := range c.router.ReadAt(ctx, at, c.versionReads(names, false), true) {
 		if !errors.Is(out.Err, router.ErrDeferred) {
 			read[keyOf(names[i])] = prefetched{names[i], out}
 		}

@@ -31,6 +31,8 @@ type tx struct {
 
 	// resultBytesMax limits the results of one call of Do. It is 0 for a read outside a transaction.
 	resultBytesMax int
+	// lazy is set if no operation in the current call of Do needs the value of its key.
+	lazy bool
 
 	// newHolds are the locks to which an interactive transaction has added a holder.
 	newHolds [][]byte
@@ -74,6 +76,7 @@ func (t *tx) clock() op.Timestamp {
 // Do runs operations in the transaction, in order.
 func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
+	t.lazy = !slices.ContainsFunc(ops, func(o op.Op) bool { return !ignoresValue(o) })
 	if t.err == nil && len(ops) > 1 {
 		t.err = t.touchAll(ctx, t.targets(ops))
 	}
@@ -358,21 +361,27 @@ func (t *tx) readNames(ctx context.Context, fresh []op.Name) error {
 	}
 	for i := range out {
 		t.add(fresh[i], &out[i])
+		// A NOREV value may be gone by the time it is needed, and only a Job can start again unnoticed.
+		if noRev := out[i].Done; t.interactive && noRev && out[i].Key().OmittedBytes > 0 {
+			if _, err := t.reload(ctx, t.set.find(fresh[i])); err != nil {
+				return err
+			}
+		}
 	}
 	return t.set.checkLimits()
 }
 
-func versionReads(ids []op.Name) []op.Op {
+func (c *Coordinator) versionReads(ids []op.Name, lazy bool) []op.Op {
 	ops := make([]op.Op, len(ids))
 	for i, id := range ids {
-		ops[i] = &op.Version{Name: id, Full: true}
+		ops[i] = &op.Version{Name: id, Full: true, StringBytesMax: c.stringLimit(id, lazy)}
 	}
 	return ops
 }
 
 // readVersions reads the records of names at a timestamp.
 func (t *tx) readVersions(ctx context.Context, at op.Timestamp, ids []op.Name) ([]op.Outcome, error) {
-	out := t.readAt(ctx, at, versionReads(ids))
+	out := t.readAt(ctx, at, t.c.versionReads(ids, t.lazy))
 	for i := range out {
 		if out[i].Err != nil {
 			return nil, out[i].Err

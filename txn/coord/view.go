@@ -41,7 +41,7 @@ func (v view) Get(id op.Name) (mvcc.Record, bool, error) {
 		r.Editable = r.Editable && n.undoable // The value of an earlier step may be restored or committed.
 		return r, true, nil
 	}
-	if n.evicted && !v.blind {
+	if n.record.OmittedBytes > 0 && !v.blind {
 		r, err := v.t.reload(v.ctx, n)
 		return r, err == nil, err
 	}
@@ -54,7 +54,7 @@ func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
 		return v.Get(id)
 	}
 	if v.t.leader != nil {
-		r, _, err := v.t.leader.readCurrent(v.ctx, id)
+		r, _, err := v.t.leader.readCurrent(v.ctx, id, 0)
 		return r, r.LiveAt(v.now), err
 	}
 	p, ok := v.t.set.prefetched[keyOf(id)]

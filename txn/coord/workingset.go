@@ -41,9 +41,8 @@ func newWorkingSet(limits *Options) workingSet {
 type name struct {
 	id       op.Name
 	seen     op.ReadVersion // version at S
-	record   mvcc.Record    // that version if live, else only its revision
+	record   mvcc.Record    // that version if live, else only its revision; valueCache says when it lacks its value
 	expired  bool           // that version has expired; record has the revision of its deletion
-	evicted  bool           // record lacks its value; see valueCache
 	written  bool
 	undoable bool        // the undo log of the current step has it
 	next     mvcc.Record // pending write
@@ -104,7 +103,7 @@ func (s *workingSet) add(id op.Name, out *op.Outcome) {
 	n := &name{id: id, seen: op.ReadVersion{Name: id, TS: out.TS, Live: out.Found}, record: mvcc.Record{Rev: out.Rev}}
 	if out.Found {
 		n.record = mvcc.Record{TS: out.TS, Rev: out.Rev, Type: out.Key().Type, NoRev: out.Done, ExpireAt: out.ExpireAt, Value: out.Value,
-			Lease: out.Key().Lease}
+			Lease: out.Key().Lease, OmittedBytes: uint32(out.Key().OmittedBytes)}
 	}
 	if !out.Found && out.ExpireAt != 0 { // see expired.go
 		n.expired, n.record.Rev = true, out.Rev+1

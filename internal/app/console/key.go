@@ -76,9 +76,13 @@ func keyPage(r *request) (any, error) {
 
 // readHistory returns an error only if it would affect the value too.
 func (r *request) readHistory(d *keyDetail) error {
-	// The last version of a reply is only compared with. Large values need a smaller page.
-	for _, count := range []int{versionsShown + 1, 2} {
+	// The last version of a reply is only compared with. Below cluster version 10, the server refuses MAXBYTES,
+	// and large values need a smaller page.
+	for attempt, count := range []int{versionsShown + 1, versionsShown + 1, 2} {
 		args := []string{"KHISTORY", d.Name, "COUNT", strconv.Itoa(count)}
+		if attempt == 0 {
+			args = append(args, "MAXBYTES", strconv.Itoa(diffBytesMax))
+		}
 		if before := r.Param("before"); before != "" {
 			args = append(args, "BEFORE", before)
 		}
@@ -107,15 +111,16 @@ func newVersion(entry, older reply) version {
 	v := version{Revision: entry.at(0).Int, Timestamp: entry.at(1).Int, Time: timeOf(entry.at(1).Int), Change: "changed"}
 	hasValue := func(e reply) bool { return len(e.Parts) > 2 }
 	switch {
-	case !hasValue(entry):
-		v.Note = "The value is not available: it was written with NOREV, or it is a collection of over 4 MiB."
-		return v
-	case entry.at(2).Nil():
+	case hasValue(entry) && entry.at(2).Nil():
 		v.Change = "deleted"
 	case v.Revision == 1 || hasValue(older) && older.at(2).Nil():
 		v.Change = "created"
 	case !hasValue(older):
-		v.Note = "The previous value is not available, so the whole value is shown."
+		v.Note = "The previous value is too large or not available, so the whole value is shown."
+	}
+	if !hasValue(entry) {
+		v.Note = "The value is too large to compare here, or was written with NOREV."
+		return v
 	}
 	before, after := joinLines(wholeLines(older.at(2))), joinLines(wholeLines(entry.at(2)))
 	if max(len(before), len(after)) > diffBytesMax {

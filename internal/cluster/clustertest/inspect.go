@@ -96,7 +96,7 @@ func (i *inspector) current() error {
 		if err != nil {
 			return err
 		}
-		_, err = mvcc.Current(i.snap, name)
+		_, err = mvcc.Current(i.snap, name, 0)
 		_, blocked := errors.AsType[*mvcc.IntentError](err)
 		if err != nil && !blocked {
 			return fmt.Errorf("%q: %w", name.Key, err)

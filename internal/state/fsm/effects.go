@@ -10,15 +10,15 @@ import (
 
 // Current returns the newest applied version of a name, as mvcc.Current does. The caller must
 // validate what it has read: nothing confirms that this replica is up to date.
-func (m *Machine) Current(n op.Name) (mvcc.Record, error) {
+func (m *Machine) Current(n op.Name, stringBytesMax uint32) (mvcc.Record, error) {
 	flushes := m.state.Load().Flushes.Pending
-	r, err := mvcc.Current(flushes.Reader(cacheReader{c: m.cache, validated: true}), n)
+	r, err := mvcc.Current(flushes.Reader(cacheReader{c: m.cache, validated: true}), n, stringBytesMax)
 	if !errors.Is(err, errNotCached) {
 		return r, err
 	}
 	snap := m.store.Snapshot()
 	defer snap.Close()
-	r, err = mvcc.Current(flushes.Reader(snap), n)
+	r, err = mvcc.Current(flushes.Reader(snap), n, stringBytesMax)
 	r.Value = clip(r.Value)
 	return r, err
 }

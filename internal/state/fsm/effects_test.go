@@ -42,7 +42,7 @@ func TestEffectsValidateTheirReads(t *testing.T) {
 	} {
 		r.do(RequestBatch{set("b", "old"), set("c", fmt.Sprint(i))})
 		digested := op.Key([]byte("c"))
-		rec, err := r.Current(digested)
+		rec, err := r.Current(digested, 0)
 		r.must(err)
 		o := &op.Effects{Versions: []op.ReadVersion{r.seen("b")}, Writes: []op.Write{writeOf("b", "new")},
 			Digests: []op.ReadDigest{{Name: digested, Digest: mvcc.Digest(digested, rec, true)}}}

@@ -88,7 +88,7 @@ func TestFlushHidesKeysAtOnce(t *testing.T) {
 	if res, ok := r.ReadCachedAt(flushed, []op.Op{get("k1")}, nil); !ok || res[0].Found {
 		t.Errorf("at the flush, the cache answers %+v, %t", res, ok)
 	}
-	if rec, err := r.Current(op.Key([]byte("k1"))); err != nil || rec.LiveAt(flushed) {
+	if rec, err := r.Current(op.Key([]byte("k1")), 0); err != nil || rec.LiveAt(flushed) {
 		t.Errorf("a transaction at the leader reads %+v, %v", rec, err)
 	}
 	if res := r.one(&op.Set{Key: []byte("k0"), Value: []byte("new"), WantOld: true}); res.Found {

@@ -84,7 +84,7 @@ func TestEachHoldHasItsOwnStart(t *testing.T) {
 func TestHoldOfVersion1StartsAtTheUpgrade(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})
 	token := r.share(0)
-	rec, err := r.Current(op.Lock(testLock))
+	rec, err := r.Current(op.Lock(testLock), 0)
 	r.must(err)
 	if _, err := op.DecodeLock(rec.Value); err != nil || len(r.State().Leases.segments) > 0 {
 		t.Errorf("version 1 stored %x (%v) and the clock %+v", rec.Value, err, r.State().Leases)
@@ -131,7 +131,7 @@ func TestLeaseRecordStarts(t *testing.T) {
 		} {
 			expect(t, r.do(RequestBatch{step.o}), op.OK)
 			r.elapse(11)
-			rec, err := r.Current(id.Name())
+			rec, err := r.Current(id.Name(), 0)
 			r.must(err)
 			lease, err := op.DecodeLease(rec.Value)
 			r.must(err)
@@ -185,12 +185,12 @@ func TestChangeFeedShowsHolders(t *testing.T) {
 func TestExportRefusesALaterHolderList(t *testing.T) {
 	r := replicaAt(t, op.V2)
 	r.share(0)
-	inline, err := r.Current(op.Lock(testLock))
+	inline, err := r.Current(op.Lock(testLock), 0)
 	r.must(err)
 	for i := range 100 {
 		r.share(i)
 	}
-	listed, err := r.Current(op.Lock(testLock))
+	listed, err := r.Current(op.Lock(testLock), 0)
 	r.must(err)
 	for what, c := range map[string]struct {
 		name op.Name

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"kahuna/internal/op"
+	"kahuna/internal/state/collection"
 	"kahuna/internal/state/leases"
 	"kahuna/mvcc"
 	"kahuna/txn/participant"
@@ -84,6 +85,12 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		if o.AtRev > 0 {
 			return lookRevision(v, o)
 		}
+		v.OmitStringsAbove(o.StringBytesMax)
+		if !o.Values {
+			v.OmitStringsAbove(1)
+		}
+	case *op.StringLength:
+		v.OmitStringsAbove(1)
 	case *op.History:
 		return history(v, o, math.MaxUint64)
 	case *op.HistoryBefore:
@@ -139,6 +146,10 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 }
 
 func version(v *mvcc.At, o *op.Version) (op.Result, error) {
+	v.OmitStringsAbove(o.StringBytesMax)
+	if !o.Full {
+		v.OmitStringsAbove(1)
+	}
 	seen, rec, err := v.Seen(o.Name)
 	if err != nil {
 		return op.Result{}, err
@@ -149,7 +160,7 @@ func version(v *mvcc.At, o *op.Version) (op.Result, error) {
 	}
 	if o.Full && seen.Live {
 		res.Value, res.ExpireAt, res.Done = clip(rec.Value), rec.ExpireAt, rec.NoRev
-		res.SetKey(op.KeyResult{Type: rec.Type, Lease: rec.Lease})
+		res.SetKey(op.KeyResult{Type: rec.Type, Lease: rec.Lease, OmittedBytes: int64(rec.OmittedBytes)})
 	}
 	return res, nil
 }
@@ -191,12 +202,16 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) {
 	var last uint64
 	bytes := 0
+	v.OmitStringsAbove(o.ValueBytesMax)
 	_, err = v.VersionsFrom(op.Key(o.Key), from, func(r mvcc.Record, gone bool) (bool, error) {
 		if len(res.Items) > 0 && r.Rev == last {
 			return true, nil
 		}
 		if len(res.Items) == int(o.Limit) {
 			return false, nil
+		}
+		if o.ValueBytesMax > 0 && max(int(r.OmittedBytes), collection.Size(r.Type, r.Value)) > int(o.ValueBytesMax) {
+			r.Value, gone = nil, true
 		}
 		if bytes += len(r.Value); bytes > ResultBytesMax {
 			res = op.Result{Status: op.TooLarge}

@@ -58,6 +58,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 			return op.Result{}, false, nil
 		}
 		res, err = GetRaw(v, o)
+	case *op.StringLength:
+		res, err = stringLength(v, o)
 	case *op.Absent:
 		res, err = absent(v, o)
 	default:
@@ -101,17 +103,27 @@ func Get(v mvcc.View, o *op.Get) (op.Result, error) {
 	}, nil
 }
 
+func stringLength(v mvcc.View, o *op.StringLength) (op.Result, error) {
+	cur, found, err := lookUp(v, o.Target(), false)
+	if found && cur.Type != op.TypeString {
+		return op.Result{Status: op.WrongType}, nil
+	}
+	return op.Result{Found: found, Int: int64(cur.ValueBytes())}, err
+}
+
 // GetRaw reads the current version of a key of any type. It ignores AtRev.
 func GetRaw(v mvcc.View, o *op.GetRaw) (op.Result, error) {
-	cur, found, err := v.Get(op.Key(o.Key))
+	// A loaded value counts against the limits of a log entry, so older versions must still load it.
+	cur, found, err := lookUp(v, op.Key(o.Key), o.Values || v.Version() < op.V10)
 	if err != nil || !found {
 		return op.Result{}, err
 	}
 	res := op.Result{Found: true, Rev: cur.Rev, TS: cur.TS, ExpireAt: cur.ExpireAt}
-	res.SetKey(op.KeyResult{Type: cur.Type, Lease: cur.Lease})
+	key := op.KeyResult{Type: cur.Type, Lease: cur.Lease}
 	if o.Values {
-		res.Value = bytes.Clone(cur.Value)
+		res.Value, key.OmittedBytes = bytes.Clone(cur.Value), int64(cur.OmittedBytes)
 	}
+	res.SetKey(key)
 	return res, nil
 }
 

@@ -168,7 +168,7 @@ func (l *table) mustSubmit(u *Latch, value string) {
 
 func (l *table) expectValue(u *Latch, n op.Name, want string) {
 	l.t.Helper()
-	r, inFlight, err := u.Read(l.t.Context(), n)
+	r, inFlight, err := u.Read(l.t.Context(), n, 0)
 	if err != nil || string(r.Value) != want || inFlight != (want != "") {
 		l.t.Errorf("read %q, in flight %v, %v; want %q", r.Value, inFlight, err, want)
 	}
@@ -260,7 +260,7 @@ func TestLatchWaitsForUntrackedWrites(t *testing.T) {
 		u := l.hold(k)
 		read := make(chan error, 1)
 		go func() {
-			_, _, err := u.Read(t.Context(), name(j))
+			_, _, err := u.Read(t.Context(), name(j), 0)
 			read <- err
 		}()
 		time.Sleep(2 * drainWaitMax)
@@ -314,7 +314,7 @@ func TestLatchAddsOnlyFreeKeysOfItsPartition(t *testing.T) {
 	withTable(t, func(t *testing.T, l *table) {
 		u, other := l.hold(k), l.hold(j)
 		for key, want := range map[string]error{j: ErrKeyBusy, foreign: ErrOtherPartition} {
-			if _, _, err := u.Read(t.Context(), name(key)); !errors.Is(err, want) {
+			if _, _, err := u.Read(t.Context(), name(key), 0); !errors.Is(err, want) {
 				t.Errorf("%s: %v", key, err)
 			}
 		}
@@ -343,7 +343,7 @@ func TestLatchNeedsAServingLeader(t *testing.T) {
 		withTable(t, func(t *testing.T, l *table) {
 			u, next := l.hold(k), l.ask(k)
 			end(l)
-			if _, _, err := u.Read(t.Context(), name(k)); !errors.Is(err, proposal.ErrNotLeader) {
+			if _, _, err := u.Read(t.Context(), name(k), 0); !errors.Is(err, proposal.ErrNotLeader) {
 				t.Errorf("%s: Read: %v", what, err)
 			}
 			if err := submit(u, "1"); !errors.Is(err, proposal.ErrNotLeader) {

@@ -109,8 +109,8 @@ func (t *Latches) drain(ctx context.Context, queues []*keyQueue, all bool) error
 }
 
 // Read returns the version that a name will have when the writes in flight are applied, as
-// mvcc.Current does. If inFlight is set, the version is one of those, and its TS is an estimate.
-func (u *Latch) Read(ctx context.Context, n op.Name) (r mvcc.Record, inFlight bool, err error) {
+// mvcc.Current does. If inFlight is set, the version is one of those, has its whole value, and its TS is an estimate.
+func (u *Latch) Read(ctx context.Context, n op.Name, stringBytesMax uint32) (r mvcc.Record, inFlight bool, err error) {
 	t := u.table
 	if !t.deps.Machine.Owns(n.Key) {
 		if t.deps.Machine.FrozenFor().By != 0 {
@@ -128,7 +128,7 @@ func (u *Latch) Read(ctx context.Context, n op.Name) (r mvcc.Record, inFlight bo
 	if w != nil {
 		return w.record, true, nil
 	}
-	r, err = t.deps.Machine.Current(n)
+	r, err = t.deps.Machine.Current(n, stringBytesMax)
 	if !t.deps.Leads() {
 		return r, false, proposal.ErrNotLeader // The new leader's entries or snapshot may be half applied.
 	}

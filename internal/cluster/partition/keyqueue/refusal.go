@@ -87,7 +87,7 @@ func (t *Latches) RunPessimistic(ctx context.Context, o *op.PessimisticLock) (op
 	// The router waits for an intent, which may commit above the transaction's read or block its prewrite. An earlier
 	// holder of the lock has committed already, so the read deals with its intents.
 	for i := 0; i < len(o.Names) && t.deps.Machine.State().Intents > 0; i++ {
-		_, err := t.deps.Machine.Current(o.Names[i])
+		_, err := t.deps.Machine.Current(o.Names[i], 1)
 		if blocked, ok := err.(*mvcc.IntentError); ok && !t.deps.Locks.hasEnded(blocked.Intent.Txn) {
 			return op.Result{Status: op.Blocked, Intent: &blocked.Intent}, nil
 		}
