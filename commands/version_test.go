@@ -31,8 +31,10 @@ func TestCommandRequiresClusterVersion(t *testing.T) {
 
 // The commands that omit a long string reply the same at both cluster versions.
 func TestLongStringAtBothVersions(t *testing.T) {
-	r := newFixture(command.Limits{})
-	c := r.client(1, 2)
+	r, resultBytes := newFixture(command.Limits{}), new(int)
+	o := r.options
+	o.Backend = measured{r.fake, resultBytes}
+	c := &client{s: NewHandler(o).Open(command.Conn{ID: 1})}
 	c.do(t, "SET k "+strings.Repeat("1", 2000))
 	c.do(t, "SET short "+strings.Repeat("x", 44))
 	c.do(t, "RPUSH list a")
@@ -44,6 +46,13 @@ func TestLongStringAtBothVersions(t *testing.T) {
 			if got := c.do(t, line); !strings.HasPrefix(got, want) {
 				t.Errorf("%s, at version 9 %t: got %q, want %q", line, r.fake.behind, got, want)
 			}
+		}
+	}
+	for _, r.fake.behind = range []bool{true, false} {
+		*resultBytes = 0
+		c.do(t, "STRLEN k")
+		if loaded := *resultBytes >= 2000; loaded != r.fake.behind {
+			t.Errorf("STRLEN, at version 9 %t: read %d bytes", r.fake.behind, *resultBytes)
 		}
 	}
 	r.fake.behind = true

@@ -369,3 +369,12 @@ func TestSuccessor(t *testing.T) {
 		}), want)
 	}
 }
+
+func TestCurrentOmitsLongerStrings(t *testing.T) {
+	f := newFixture(t).write(1, "long="+large+" short=12 list="+large+"/list")
+	for name, want := range map[string]string{"long": "0 2000", "short": "2 2", "list": "2000 2000"} {
+		rec, err := mvcc.Current(f.memory, key(name), 2)
+		f.check(err)
+		f.equal(name, fmt.Sprint(len(rec.Value), rec.ValueBytes()), want)
+	}
+}
