@@ -13,7 +13,8 @@ func keyspaceRows() []command.Row {
 	return command.Grouped("generic", "keyspace", []command.Row{
 		{Name: "keys", Arity: 2, Flags: "readonly dangerous", Syntax: "pattern", Since: "1.0.0",
 			Complexity: command.Linear("keys"), Parse: parseKeys,
-			Summary: "List all keys that match a pattern, from one snapshot. Prefer SCAN."},
+			Summary: "List all keys that match a pattern, from one snapshot. It reads all keys that begin with the text " +
+				"before the first wildcard. Prefer SCAN if those are many."},
 		{Name: "randomkey", Arity: 1, Flags: "readonly", Since: "1.0.0", Parse: parseRandomKey,
 			Summary: "Return a random key, or nil if there are no keys."},
 		{Name: "dbsize", Arity: 1, Flags: "readonly fast", Since: "1.0.0", Complexity: command.Linear("keys"),
