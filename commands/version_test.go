@@ -60,3 +60,14 @@ func TestLongStringAtBothVersions(t *testing.T) {
 		t.Errorf("KHISTORY MAXBYTES at version 9: %q", got)
 	}
 }
+
+func TestListingWithMetaRequiresClusterVersion(t *testing.T) {
+	r := newFixture(command.Limits{})
+	r.fake.behind = true
+	c := r.client(1, 2)
+	for _, listing := range []string{"KPREFIX p META", "KRANGE a b META"} {
+		if got := c.do(t, listing); got != "-ERR META requires cluster version 10\r\n" {
+			t.Errorf("%s at version 9: %q", listing, got)
+		}
+	}
+}

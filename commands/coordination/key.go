@@ -47,11 +47,12 @@ func keyRows() []command.Row {
 			command.Row{Name: "kpersist", Arity: 2, Flags: "write fast", Syntax: "key", Parse: data.ParsePersist, Summary: "Same as PERSIST."},
 		),
 		[]command.Row{
-			{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY]",
+			{Name: "kprefix", Arity: -2, Flags: "readonly", Syntax: "prefix [AFTER key] [LIMIT count] [ASOF time] [KEYSONLY] [META]",
 				Complexity: pageComplexity, Parse: parseKPrefix,
 				Summary: "Return one page of the keys with a prefix, in order. The reply holds the key for the next AFTER (nil " +
-					"on the last page) and, for each entry, the key, value and revision."},
-			{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY]",
+					"on the last page) and, for each entry, the key, value and revision. META returns each entry as the map of " +
+					"KGET META, with the key in front. KEYSONLY omits the values."},
+			{Name: "krange", Arity: -3, Flags: "readonly", Syntax: "start end [LIMIT count] [ASOF time] [KEYSONLY] [META]",
 				Complexity: pageComplexity, Parse: parseKRange,
 				Summary: "Return one page of the keys from start (inclusive) to end (exclusive, unbounded if empty), in order. " +
 					"The reply is as for KPREFIX. To continue, append a zero byte to the returned key and use it as start."},
@@ -126,22 +127,35 @@ var replyTyped = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
 })
 
 var replyMeta = command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
-	command.OrError(w, func() error { return writeMeta(w, a) })
+	r := a.First()
+	it := op.Item{Value: r.Value, Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: r.Key().Type, Lease: r.Key().Lease}
+	command.OrError(w, func() error { return writeMeta(w, &it, true, a.Now) })
 })
 
-func writeMeta(w *resp.Writer, a command.ReplyInput) error {
-	r := a.First()
-	fields := command.Map{{"revision", r.Rev}, {"timestamp", r.TS}, {"ttl-ms", command.Remaining(r.ExpireAt, a.Now)}}
-	if lease := r.Key().Lease; lease != 0 {
-		fields = append(fields, command.Map{{"lease", lease}}...)
+// writeMeta writes the map of META. It begins with the key if the item has one, and the TTL counts from now.
+func writeMeta(w *resp.Writer, it *op.Item, value bool, now op.Timestamp) (err error) {
+	named, leased, typed := it.Key != nil, it.Lease != 0, it.Type.IsCollection()
+	fields := 3
+	for _, present := range [...]bool{named, value, leased, typed} {
+		if present {
+			fields++
+		}
 	}
-	if t := r.Key().Type; t.IsCollection() {
-		fields = append(fields, command.Map{{"type", t.Info().Name}}...)
+	w.Map(fields)
+	if named {
+		command.WriteEntries(w, command.Map{{"key", op.ClientName(it.Key)}})
 	}
-	w.Map(1 + len(fields))
-	w.BulkString("value")
-	err := command.WriteTyped(w, r.Key().Type, r.Value)
-	command.WriteEntries(w, fields)
+	if value {
+		w.BulkString("value")
+		err = command.WriteTyped(w, it.Type, it.Value)
+	}
+	command.WriteEntries(w, command.Map{{"revision", it.Rev}, {"timestamp", it.TS}, {"ttl-ms", command.Remaining(it.ExpireAt, now)}})
+	if leased {
+		command.WriteEntries(w, command.Map{{"lease", it.Lease}})
+	}
+	if typed {
+		command.WriteEntries(w, command.Map{{"type", it.Type.Info().Name}})
+	}
 	return err
 }
 
@@ -263,6 +277,8 @@ func pageRequest(p *command.Parser, o *op.Scan, prefix bool) command.Request {
 			at = p.AsOf()
 		case o.Values && p.Is("KEYSONLY"):
 			o.Values = false
+		case !o.Leases && p.Is("META"):
+			o.Leases = p.Require(op.V10, "META")
 		default:
 			p.Fail(command.ErrSyntax)
 		}
@@ -273,11 +289,11 @@ func pageRequest(p *command.Parser, o *op.Scan, prefix bool) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error { return at.Explain(page(ctx, c, *o, at)) }}
 }
 
-// page writes one page in key order, from one snapshot of all partitions.
+// page writes one page in key order, from one snapshot of all partitions. o.Leases stands for META.
 func page(ctx context.Context, c *command.Call, o op.Scan, at command.AsOfTime) (err error) {
-	from := c
+	from, now := c, op.Timestamp(0)
 	if at.Given {
-		from, _, err = historical(ctx, c, at)
+		from, now, err = historical(ctx, c, at)
 	} else {
 		from, err = c.Snapshot(ctx)
 	}
@@ -285,6 +301,9 @@ func page(ctx context.Context, c *command.Call, o op.Scan, at command.AsOfTime) 
 		return err
 	}
 	items, more, err := orderedPage(ctx, from, o)
+	if err == nil && o.Leases && !at.Given {
+		now, err = c.Backend.Timestamps(ctx, 1)
+	}
 	if err != nil {
 		return err
 	}
@@ -296,7 +315,7 @@ func page(ctx context.Context, c *command.Call, o op.Scan, at command.AsOfTime) 
 	}
 	c.W.Array(len(items))
 	for i := range items {
-		if err := writeItem(c.W, &items[i], o.Values); err != nil {
+		if err := writeItem(c.W, &items[i], &o, now); err != nil {
 			return err
 		}
 	}
@@ -320,8 +339,11 @@ func orderedPage(ctx context.Context, c *command.Call, o op.Scan) ([]op.Item, bo
 	}
 }
 
-func writeItem(w *resp.Writer, it *op.Item, value bool) error {
-	if !value {
+func writeItem(w *resp.Writer, it *op.Item, o *op.Scan, now op.Timestamp) error {
+	if o.Leases {
+		return writeMeta(w, it, o.Values, now)
+	}
+	if !o.Values {
 		w.Bulk(op.ClientName(it.Key))
 		return nil
 	}

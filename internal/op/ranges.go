@@ -39,6 +39,8 @@ type Scan struct {
 	Limit    uint32 // maximum number of items
 	MaxBytes uint32
 	Values   bool // return values too
+	// Leases sets Item.Lease.
+	Leases bool `codec:"-" since:"10"`
 }
 
 // Range returns the names that the scan may list.

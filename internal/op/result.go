@@ -104,6 +104,8 @@ type Item struct {
 	Type     Type // the Type of the value, but 0 for a string
 	// Meta is nil unless Changes.Meta asks for it.
 	Meta *ChangeMeta `since:"4"`
+	// Lease is 0 unless Scan.Leases asks for it.
+	Lease LeaseID `since:"10"`
 }
 
 // DataBytes returns the size of the item's key and values.

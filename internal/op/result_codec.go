@@ -59,7 +59,7 @@ func visitItem(w *codec.Wire, i *Item) {
 	codec.Uint(w, &i.TS)
 	codec.Uint(w, &i.ExpireAt)
 	hasMeta := visitMarkedBool(w, &i.Deleted, i.Meta != nil)
-	visitLostAndType(w, i)
+	visitLostTypeAndLease(w, i)
 	if !hasMeta {
 		return
 	}
@@ -69,16 +69,26 @@ func visitItem(w *codec.Wire, i *Item) {
 	w.Value(i.Meta)
 }
 
-// visitLostAndType packs Lost (bit 0) and Type into one varint, so that the encoding of a string item is
-// that of a bool.
-func visitLostAndType(w *codec.Wire, i *Item) {
+// leaseFollows is the bit above the Type in the flags of an item.
+const leaseFollows = 2 * (math.MaxUint8 + 1)
+
+// visitLostTypeAndLease packs Lost (bit 0), Type and leaseFollows into one varint, so that the encoding of a
+// string item without a lease is that of a bool.
+func visitLostTypeAndLease(w *codec.Wire, i *Item) {
 	v := uint64(i.Type) << 1
 	if i.Lost {
 		v |= 1
 	}
-	codec.UintMax(w, &v, 2*math.MaxUint8+1)
+	if i.Lease != 0 {
+		v |= leaseFollows
+	}
+	codec.UintMax(w, &v, 2*leaseFollows-1)
 	if w.Decoding {
 		i.Lost, i.Type = v&1 != 0, Type(v>>1)
+	}
+	if v&leaseFollows != 0 {
+		codec.Uint(w, &i.Lease)
+		w.Require(i.Lease != 0)
 	}
 }
 

@@ -85,10 +85,8 @@ func overlay(items []op.Item, o *op.Scan, n *name) []op.Item {
 		}
 		return items
 	}
-	it := op.Item{Key: n.id.Key, Rev: n.next.Rev, TS: n.next.TS, ExpireAt: n.next.ExpireAt, Type: fsm.ItemType(n.next.Type)}
-	if o.Values {
-		it.Value = bytes.Clone(n.next.Value)
-	}
+	it := fsm.ScanItem(o, n.id.Key, n.next)
+	it.Value = bytes.Clone(it.Value)
 	if found {
 		items[at] = it
 		return items

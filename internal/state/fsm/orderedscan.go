@@ -73,10 +73,7 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 			res.Next = &op.Position{Name: res.Items[len(res.Items)-1].Key}
 			return false, nil
 		}
-		it := op.Item{Key: clip(n.Key), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: ItemType(r.Type)}
-		if o.Values {
-			it.Value = r.Value // a point lookup's value stays valid, so it needs no copy
-		}
+		it := ScanItem(o, clip(n.Key), r) // a point lookup's value stays valid, so it needs no copy
 		res.Items = append(roomFor(res.Items, limit), it)
 		size += itemBytes(&it)
 		return true, nil

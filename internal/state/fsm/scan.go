@@ -51,11 +51,22 @@ func matcher(o *op.Scan) func(name []byte) bool {
 	return func(name []byte) bool { return pattern.Match(op.ClientName(name)) }
 }
 
-func item(o *op.Scan, key []byte, r mvcc.Record) op.Item {
-	it := op.Item{Key: clip(key), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: ItemType(r.Type)}
+// ScanItem returns the item that a scan has for a record. The item shares the key and the value.
+func ScanItem(o *op.Scan, key []byte, r mvcc.Record) op.Item {
+	it := op.Item{Key: key, Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt, Type: ItemType(r.Type)}
 	if o.Values {
-		it.Value = clip(r.Value)
+		it.Value = r.Value
 	}
+	if o.Leases {
+		it.Lease = r.Lease
+	}
+	return it
+}
+
+// item is ScanItem for a key and a value that an iterator reuses.
+func item(o *op.Scan, key []byte, r mvcc.Record) op.Item {
+	it := ScanItem(o, clip(key), r)
+	it.Value = clip(it.Value)
 	return it
 }
 
