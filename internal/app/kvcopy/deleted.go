@@ -49,36 +49,46 @@ func (k keyChanges) after(event string, at op.Timestamp) keyChanges {
 }
 
 // selectDeleted returns the keys of a page that were deleted, each in its last version. The feed reports the keys of
-// FLUSHDB ASYNC only when they are swept, so a key without a deletion there is also looked up at DeletedBy.
-func (x *exporter) selectDeleted(ctx context.Context, page []version) (deleted []version, err error) {
-	var lookups []version
+// FLUSHDB ASYNC only when they are swept, so a key without a deletion there is also looked for at DeletedBy.
+func (x *exporter) selectDeleted(ctx context.Context, page []version) ([]version, error) {
+	deleted := page[:0]
 	for _, v := range page {
-		if x.changes[v.key].deletions == 0 {
-			lookups = append(lookups, version{key: v.key, at: x.DeletedBy})
-		}
-	}
-	exists := func(key string, at op.Timestamp) []string { return []string{"KEXISTS", key, "ASOF", decimal(at)} }
-	if err := x.read(ctx, lookups, exists); err != nil {
-		return nil, err
-	}
-	gone := map[string]bool{}
-	for _, v := range lookups {
-		if v.reply.Err() == nil {
-			gone[v.key] = v.reply.Int == 0
-		} else if err := x.checkReadable(ctx, &v); err != nil { // A key with a lost value existed.
-			return nil, err
-		}
-	}
-	for _, v := range page {
-		switch k := x.changes[v.key]; {
-		case k.deletions > 0:
-			deleted = append(deleted, version{key: v.key, at: max(k.removed, x.At)})
-			if k.deletions > 1 {
-				x.report.DeletedAgain.Add(v.key)
+		k := x.changes[v.key]
+		last := k.removed
+		if k.deletions == 0 {
+			survives, err := x.survives(ctx, v.key)
+			if err != nil {
+				return nil, err
 			}
-		case gone[v.key]:
-			deleted = append(deleted, version{key: v.key, at: max(k.written, x.At)})
+			if survives {
+				continue
+			}
+			last = k.written
 		}
+		if k.deletions > 1 {
+			x.report.DeletedAgain.Add(v.key)
+		}
+		if last != 0 { // The listing has an earlier version.
+			v = version{key: v.key, at: last}
+		}
+		deleted = append(deleted, v)
 	}
 	return deleted, nil
+}
+
+// survives reports whether a key exists at DeletedBy. The keys of the calls must ascend.
+func (x *exporter) survives(ctx context.Context, key string) (_ bool, err error) {
+	for err == nil {
+		switch {
+		case len(x.pending) > 0 && x.pending[0].Text >= key:
+			return x.pending[0].Text == key, nil
+		case len(x.pending) > 0:
+			x.pending = x.pending[1:]
+		case x.survivors.done:
+			return false, nil
+		default:
+			x.pending, err = x.nextPage(ctx, &x.survivors, pageKeys, "KEYSONLY")
+		}
+	}
+	return false, err
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// exportConns is the number of connections that read the keys of a page. A node answers one connection's
-	// reads of the past one at a time, and may have to forward each.
+	// exportConns is the number of connections that read the keys for which a listing is not enough. A node answers
+	// one connection's reads of the past one at a time, and may have to forward each.
 	exportConns = 8
 	// pageKeys is the size of a page with values, which the server also limits in bytes.
 	pageKeys = 1000
@@ -54,9 +54,21 @@ type exporter struct {
 	report ExportReport
 	// changes has the keys that have changed between At and DeletedBy.
 	changes map[string]keyChanges
+	// survivors lists the keys at DeletedBy, and pending is the rest of its last page.
+	survivors listing
+	pending   []client.Reply
+	// withoutMeta is set once a server has refused META, which KPREFIX has from cluster version 10.
+	withoutMeta bool
 }
 
-// version is a key that the export has to write, and the reply to its read.
+// listing reads the pages of KPREFIX at a timestamp.
+type listing struct {
+	at    op.Timestamp
+	after []string
+	done  bool
+}
+
+// version is a key that the export has to write. Its reply has the fields of KGET META, or is zero if the key is unread.
 type version struct {
 	key   string
 	at    op.Timestamp
@@ -71,7 +83,7 @@ func Export(ctx context.Context, o ExportOptions, w io.Writer) (ExportReport, er
 	defer cancel()
 	holding.Go(func() { holdHistory(ctx, o.Server, o.At) })
 
-	x := &exporter{ExportOptions: o, out: kvfile.NewWriter(w)}
+	x := &exporter{ExportOptions: o, out: kvfile.NewWriter(w), survivors: listing{at: o.DeletedBy}}
 	for range exportConns {
 		c := remote.New(o.Server)
 		defer c.Close()
@@ -87,15 +99,15 @@ func (x *exporter) run(ctx context.Context) error {
 			return err
 		}
 	}
-	for after := []string(nil); ; {
-		page, next, err := x.list(ctx, after)
+	for keys := (listing{at: x.At}); ; {
+		page, err := x.list(ctx, &keys)
 		if err == nil && x.DeletedBy != 0 {
 			page, err = x.selectDeleted(ctx, page)
 		}
 		if err != nil {
 			return err
 		}
-		if err := x.read(ctx, page, readAt); err != nil {
+		if err := x.read(ctx, page); err != nil {
 			return err
 		}
 		for i := range page {
@@ -103,50 +115,72 @@ func (x *exporter) run(ctx context.Context) error {
 				return fmt.Errorf("key %.200q: %w", page[i].key, err)
 			}
 		}
-		if next.Nil() {
+		if keys.done {
 			return x.out.Finish()
 		}
-		after = []string{"AFTER", next.Text}
 		x.Progress(x.report.Written)
 	}
 }
 
-// list returns the next page of keys. A listing has neither expiry times nor leases, so read fetches each key again. The
-// listing still asks for the values, because the server then ends the page before they get too large for the memory.
-func (x *exporter) list(ctx context.Context, after []string) (page []version, next client.Reply, err error) {
-	call := slices.Concat([]string{"KPREFIX", x.Prefix, "ASOF", decimal(x.At)}, after)
-	next, entries, err := x.conns[0].Page(ctx, append(call, "LIMIT", fmt.Sprint(pageKeys))...)
-	if errors.Is(err, client.ErrCollected) || tooLarge(err) { // One lost value fails the whole page.
-		next, entries, err = x.conns[0].Page(ctx, append(call, "LIMIT", fmt.Sprint(blindPageKeys), "KEYSONLY")...)
+// nextPage returns the entries of the next page of a listing.
+func (x *exporter) nextPage(ctx context.Context, l *listing, limit int, options ...string) ([]client.Reply, error) {
+	call := []string{"KPREFIX", x.Prefix, "ASOF", decimal(l.at), "LIMIT", fmt.Sprint(limit)}
+	next, entries, err := x.conns[0].Page(ctx, slices.Concat(call, l.after, options)...)
+	if err == nil {
+		l.after, l.done = []string{"AFTER", next.Text}, next.Nil()
 	}
-	for _, entry := range entries {
-		if len(entry.Parts) > 0 {
-			entry = entry.Parts[0]
-		}
-		page = append(page, version{key: entry.Text, at: x.At})
-	}
-	return page, next, err
+	return entries, err
 }
 
-// versionCommand returns a command that reads a key at a timestamp.
-type versionCommand func(key string, at op.Timestamp) []string
+// list returns the next page of keys. Without META, a listing has neither expiry times nor leases, so its keys are
+// unread. It still asks for the values, because the server then ends the page before they get too large for the memory.
+func (x *exporter) list(ctx context.Context, keys *listing) ([]version, error) {
+	options := []string{"META"}
+	if x.withoutMeta {
+		options = nil
+	}
+	entries, err := x.nextPage(ctx, keys, pageKeys, options...)
+	switch {
+	case errors.Is(err, client.ErrCollected) || tooLarge(err): // One lost value fails the whole page.
+		entries, err = x.nextPage(ctx, keys, blindPageKeys, "KEYSONLY")
+	case remote.HasPrefix(err, "ERR") && !x.withoutMeta:
+		x.withoutMeta = true
+		return x.list(ctx, keys)
+	}
+	page := make([]version, len(entries))
+	for i, entry := range entries {
+		page[i] = version{key: entry.Text, at: x.At}
+		if key := entry.Field("key"); entry.Kind == '%' && key != nil {
+			page[i].key, page[i].reply = key.Text, entry
+		} else if len(entry.Parts) > 0 {
+			page[i].key = entry.Parts[0].Text
+		}
+	}
+	return page, err
+}
 
-// read sets the replies of a page.
-func (x *exporter) read(ctx context.Context, page []version, command versionCommand) error {
+// read sets the replies of the unread keys of a page.
+func (x *exporter) read(ctx context.Context, page []version) error {
+	var unread []*version
+	for i := range page {
+		if page[i].reply.Kind == 0 {
+			unread = append(unread, &page[i])
+		}
+	}
 	var reading sync.WaitGroup
 	failures := make([]error, len(x.conns))
-	for i, share := range slices.Collect(slices.Chunk(page, pageKeys/exportConns)) {
-		reading.Go(func() { failures[i] = readVersions(ctx, x.conns[i], share, command) })
+	for i, share := range slices.Collect(slices.Chunk(unread, pageKeys/exportConns)) {
+		reading.Go(func() { failures[i] = readVersions(ctx, x.conns[i], share) })
 	}
 	reading.Wait()
 	return cmp.Or(failures...)
 }
 
 // readVersions leaves the error for a collected version in its reply.
-func readVersions(ctx context.Context, c *remote.Conn, versions []version, command versionCommand) error {
+func readVersions(ctx context.Context, c *remote.Conn, versions []*version) error {
 	commands := make([][]string, len(versions))
 	for i, v := range versions {
-		commands[i] = command(v.key, v.at)
+		commands[i] = readAt(v.key, v.at)
 	}
 	return c.Repeat(ctx, func(ctx context.Context) error {
 		replies, err := c.Client.Pipeline(ctx, commands...)
@@ -160,18 +194,17 @@ func readVersions(ctx context.Context, c *remote.Conn, versions []version, comma
 	})
 }
 
-// checkReadable fails if the safe point has passed a collected version. Otherwise the version was written with NOREV.
-func (x *exporter) checkReadable(ctx context.Context, v *version) error {
-	_, _, err := x.conns[0].Page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
-	return err
-}
-
 // write writes a key, or counts it as left out.
 func (x *exporter) write(ctx context.Context, v *version) error {
 	c := x.conns[0]
 	if v.reply.Err() != nil {
 		x.report.Lost.Add(v.key)
-		return x.checkReadable(ctx, v)
+		// The listing fails if the safe point has passed the version. Otherwise the version was written with NOREV.
+		_, _, err := c.Page(ctx, "KPREFIX", v.key, "ASOF", decimal(v.at), "LIMIT", "1", "KEYSONLY")
+		return err
+	}
+	if v.reply.Nil() && v.at != x.At {
+		return nil // The version had expired before its transaction committed.
 	}
 	s, err := parseStored(v.key, v.at, &v.reply)
 	if s == nil {

@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/op"
 )
 
 func TestExportReadsOneTimestamp(t *testing.T) {
@@ -53,6 +56,31 @@ func TestExportOfDeletions(t *testing.T) {
 	}
 }
 
+// The feed has no deletion of an expired key, so only the listing at DeletedBy shows that it is gone.
+func TestExportOfAnExpiredKey(t *testing.T) {
+	f := start(t)
+	f.do("MSET a 1 expired 1 z 1")
+	listed := f.now()
+	f.do("PEXPIRE expired 20")
+	clock.Pause(t.Context(), 50*time.Millisecond)
+	if got, report := f.export(ExportOptions{At: listed, DeletedBy: f.now()}); report.Written != 1 || !strings.Contains(got, `"expired"`) {
+		t.Errorf("got %+v and\n%s", report, got)
+	}
+}
+
+func TestExportOfAVersionThatWasNeverVisible(t *testing.T) {
+	f := start(t)
+	f.do("SET k 1")
+	listed := f.now()
+	f.do("BEGIN")
+	f.do("SET k 2 PX 1")
+	clock.Pause(t.Context(), 10*time.Millisecond)
+	f.do("COMMIT")
+	if got, _ := f.export(ExportOptions{At: listed, DeletedBy: f.now()}); got != file() {
+		t.Errorf("got\n%s", got)
+	}
+}
+
 func TestExportOfAnAsynchronousFlush(t *testing.T) {
 	f := start(t)
 	var lines []string
@@ -66,6 +94,66 @@ func TestExportOfAnAsynchronousFlush(t *testing.T) {
 	lines[2999] = str("2999", "2")
 	if got, report := f.export(ExportOptions{At: before, DeletedBy: f.now()}); got != file(lines...) {
 		t.Errorf("got %+v, and at the end %s", report, got[max(len(got)-100, 0):])
+	}
+}
+
+func TestExportReadsEachKeyOnce(t *testing.T) {
+	f := start(t)
+	var lines, deleted []string
+	for i := range 2*pageKeys + 100 {
+		lines = append(lines, str(fmt.Sprintf("%04d", i), "1"))
+	}
+	f.imports(ImportOptions{}, file(lines...), counts{Created: len(lines)})
+	listed := f.now()
+	for _, i := range []int{0, pageKeys - 1, pageKeys + 1, len(lines) - 1} {
+		f.do("DEL %04d", i)
+		deleted = append(deleted, lines[i])
+	}
+	for want, o := range map[string]ExportOptions{file(lines...): {At: listed}, file(deleted...): {At: listed, DeletedBy: f.now()}} {
+		for _, command := range []string{"KGET", "KEXISTS"} {
+			var got string
+			if n := f.count(command, func() { got, _ = f.export(o) }); n > 0 || got != want {
+				t.Errorf("%+v: got %d bytes with %d %s commands, want %d bytes with none", o, len(got), n, command, len(want))
+			}
+		}
+	}
+}
+
+// An export from listings equals one that reads each key, after any history.
+func TestExportWithoutMeta(t *testing.T) {
+	f := start(t)
+	r, lease := rand.New(rand.NewPCG(1, 125)), f.do("LEASE GRANT 600000")
+	writes := [][]string{{"SET", "v"}, {"SET", "v", "PX", "600000"}, {"SET", "v", "PX", "3"}, {"KSET", "v", "LEASE", lease}, {"DEL"},
+		{"HSET", "f", "v"}, {"RPUSH", "a", "b"}, {"SADD", "m"}, {"ZADD", "1.5", "m"}, {"XADD", "*", "f", "v"}, {"PEXPIRE", "700000"}}
+	var times []op.Timestamp
+	for round := range 5 {
+		var commands [][]string
+		for range 80 {
+			commands = append(commands, slices.Insert(slices.Clone(writes[r.IntN(len(writes))]), 1, fmt.Sprint("k", r.IntN(50))))
+		}
+		if _, err := f.other.Client.Pipeline(t.Context(), commands...); err != nil { // Some commands meet a wrong type.
+			t.Fatal(err)
+		}
+		f.do("MSET {a}x %d {b}x %[1]d {c}x %[1]d", round) // The reply precedes the resolution of the intents.
+		times = append(times, f.now())
+		if round == 2 {
+			f.do("FLUSHDB ASYNC")
+		}
+		for i, at := range times {
+			o := ExportOptions{At: at}
+			if i < round && r.IntN(2) == 0 {
+				o.DeletedBy = times[round]
+			}
+			f.withoutMeta = false
+			got, report := f.export(o)
+			f.withoutMeta = true
+			var want string
+			var wantReport ExportReport
+			reads := f.count("KGET", func() { want, wantReport = f.export(o) })
+			if got != want || report != wantReport || reads < report.Written {
+				t.Fatalf("%+v: got %+v and\n%s\nwant %+v from %d reads, and\n%s", o, report, got, wantReport, reads, want)
+			}
+		}
 	}
 }
 

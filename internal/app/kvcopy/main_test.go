@@ -38,6 +38,8 @@ type fixture struct {
 	before func(request string) (loseReply bool)
 	// untyped hides the type in the replies to KGET META, which a server of 1.9.0 lacks.
 	untyped bool
+	// withoutMeta makes the server refuse KPREFIX META, as it does below cluster version 10.
+	withoutMeta bool
 }
 
 func start(t *testing.T, args ...string) *fixture {
@@ -70,6 +72,9 @@ func (c *disturbedConn) Write(b []byte) (int, error) {
 	c.f.mu.Lock()
 	c.loseReply = c.f.before != nil && c.f.before(string(b))
 	c.f.mu.Unlock()
+	if c.f.withoutMeta && bytes.Contains(b, []byte("\nKPREFIX\r")) {
+		b = bytes.ReplaceAll(b, []byte("\nMETA\r"), []byte("\nXXXX\r"))
+	}
 	return c.Conn.Write(b)
 }
 
@@ -100,6 +105,17 @@ func (f *fixture) once(word string, action func()) {
 			f.t.Errorf("no request had %s", word)
 		}
 	})
+}
+
+// count returns how many commands with a name an action sends.
+func (f *fixture) count(name string, action func()) (n int) {
+	f.before = func(request string) bool {
+		n += strings.Count(request, "\n"+name+"\r")
+		return false
+	}
+	action()
+	f.before = nil
+	return n
 }
 
 // do sends a command of the other client, and returns the text or number of the reply.
