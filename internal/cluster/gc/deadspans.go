@@ -25,6 +25,8 @@ type spanLearner struct {
 	*Collector
 	spans *storage.DeadSpans
 	last  [op.SpaceAttach + 1]spacePass
+	// keys is the number of live keys when the current pause began.
+	keys int64
 }
 
 // spacePass describes a pass over a space.
@@ -58,10 +60,14 @@ func (c *Collector) learnDeadSpans(ctx context.Context) {
 			_, err = l.learn(ctx, wanted, false, nil)
 		case <-l.spans.Deleted():
 			if due == nil {
-				due = time.After(passPause)
+				due = l.pause()
 			}
 		case <-due:
-			due, err = nil, l.passAll(ctx, passDue)
+			if l.shrinking() {
+				due = l.pause()
+			} else {
+				due, err = nil, l.passAll(ctx, passDue)
+			}
 		case <-afresh.C:
 			err = l.passAll(ctx, passAfresh)
 		}
@@ -70,6 +76,16 @@ func (c *Collector) learnDeadSpans(ctx context.Context) {
 		c.deps.OnFatal(err)
 	}
 }
+
+// pause begins the wait before a pass.
+func (l *spanLearner) pause() <-chan time.Time {
+	l.keys = l.live(op.SpaceKey)
+	return time.After(passPause)
+}
+
+// shrinking reports whether the number of keys has fallen quickly during the pause. A pass waits for the end of such a
+// deletion. Until then, the deleted records lie among live ones and form no spans, so the pass would look up each name.
+func (l *spanLearner) shrinking() bool { return l.keys-l.live(op.SpaceKey) >= passDeletionsMin }
 
 // passKind selects what passAll reads.
 type passKind int
