@@ -47,6 +47,9 @@ type entry struct {
 	cost     int
 	// elements is nil for a collection that costs more than batchCostMax.
 	elements []kvfile.Element
+	// scattered is set for a sorted set, and for a hash or set whose names do not ascend. lastName is the last of them.
+	scattered bool
+	lastName  string
 	// outcome is the result of the last comparison.
 	outcome Outcome
 	// inDoubt is the outcome of the last attempt whose commit had an unknown result, or else Unchanged.
@@ -85,6 +88,8 @@ func (r *entryReader) next() (complete *entry, err error) {
 func (e *entry) add(element kvfile.Element) {
 	e.digest.add(e.Type, element)
 	e.cost += costOf(element)
+	e.scattered = e.scattered || e.Type == kvfile.SortedSet || element.Name < e.lastName
+	e.lastName = element.Name
 	e.elements = append(e.elements, element)
 	if e.Type != kvfile.String && e.cost > batchCostMax {
 		e.elements = nil

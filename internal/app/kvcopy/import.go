@@ -75,15 +75,21 @@ type importer struct {
 	conn   *remote.Conn
 	file   *kvfile.File
 	report ImportReport
-	// budget is the cost of a batch. It adapts to the server's limits, which not every user may read.
-	budget int
-	// successes counts the batches since the budget has changed.
+	budget *budget
+}
+
+// budget is the cost of a batch. It adapts to the server's limits, which not every user may read.
+type budget struct {
+	cost, costMax int
+	// successes counts the batches since the cost has changed.
 	successes int
 }
 
+func newBudget(costMax int) *budget { return &budget{cost: costMax, costMax: costMax} }
+
 // Import writes the keys of a file that differ from those in the server. Each key changes atomically.
 func Import(ctx context.Context, o ImportOptions, file *kvfile.File) (ImportReport, error) {
-	im := &importer{ImportOptions: o, conn: remote.New(o.Server), file: file, budget: batchCostMax}
+	im := &importer{ImportOptions: o, conn: remote.New(o.Server), file: file, budget: newBudget(batchCostMax)}
 	defer im.conn.Close()
 	err := im.checkSizes(ctx)
 	if err == nil {
@@ -116,7 +122,7 @@ func (im *importer) run(ctx context.Context) error {
 	reader := entryReader{cursor: im.file.At(0)}
 	var pending []*entry
 	for {
-		for cost := totalCost(pending); len(pending) < batchKeysMax && cost < im.budget; {
+		for cost := totalCost(pending); len(pending) < batchKeysMax && cost < im.budget.cost; {
 			e, err := reader.next()
 			if err != nil {
 				return err
@@ -158,18 +164,18 @@ func totalCost(entries []*entry) (cost int) {
 // importFirst imports some of the first entries, and returns their number. That is 0 if it has reduced the budget.
 func (im *importer) importFirst(ctx context.Context, pending []*entry) (int, error) {
 	first := pending[0]
-	if first.Type != kvfile.String && first.cost > im.budget {
+	if first.Type != kvfile.String && first.cost > im.budget.cost {
 		return 1, first.explain(im.importLarge(ctx, first))
 	}
-	batch := pending[:fitting(pending, func(e *entry) int { return e.cost }, im.budget)]
+	batch := pending[:fitting(pending, func(e *entry) int { return e.cost }, im.budget.cost)]
 	err := im.importBatch(ctx, batch)
 	divisible := len(batch) > 1 || len(first.elements) > 1
 	switch {
 	case err == nil:
-		im.grow()
+		im.budget.grow()
 		return len(batch), nil
 	case tooLarge(err) && divisible: // If one key is the cause, the division ends at that key.
-		im.shrink(totalCost(batch))
+		im.budget.shrink(totalCost(batch))
 		return 0, nil
 	case len(batch) == 1:
 		return 0, first.explain(err)
@@ -186,16 +192,16 @@ func (e *entry) explain(err error) error {
 }
 
 // shrink reduces the budget after the server has refused a cost.
-func (im *importer) shrink(refused int) {
-	im.budget = max(refused/2, 1)
-	im.successes = 0
+func (b *budget) shrink(refused int) {
+	b.cost = max(refused/2, 1)
+	b.successes = 0
 }
 
-func (im *importer) grow() {
-	im.successes++
-	if im.successes == growthBatches {
-		im.budget = min(2*im.budget, batchCostMax)
-		im.successes = 0
+func (b *budget) grow() {
+	b.successes++
+	if b.successes == growthBatches {
+		b.cost = min(2*b.cost, b.costMax)
+		b.successes = 0
 	}
 }
 

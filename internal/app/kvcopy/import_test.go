@@ -96,6 +96,32 @@ func TestLargeCollections(t *testing.T) {
 	f.imports(ImportOptions{}, file(collection(kvfile.Hash, 1, 1)...), counts{Changed: 1})
 }
 
+// Each batch of scattered elements rewrites the pages of the earlier ones, so there must be few batches.
+func TestScatteredElementsShareABatch(t *testing.T) {
+	f := start(t)
+	for _, kind := range []kvfile.Type{kvfile.Hash, kvfile.Set, kvfile.SortedSet} {
+		lines := collection(kind, 25, batchCostMax/10)
+		content := file(lines...)
+		commits := func() int {
+			f.do("DEL %s", kind)
+			return f.count("COMMIT", func() { f.imports(ImportOptions{}, file(lines...), counts{Created: 1}) })
+		}
+		if kind != kvfile.SortedSet {
+			if n := commits(); n != 4 {
+				t.Errorf("a %s in order takes %d commits, want three batches and the rename", kind, n)
+			}
+			lines[3], lines[4] = lines[4], lines[3]
+		} else {
+			lines = lines[10:] // These members ascend.
+			content = file(lines...)
+		}
+		if n := commits(); n != 2 {
+			t.Errorf("a scattered %s takes %d commits, want one batch and the rename", kind, n)
+		}
+		f.has(string(kind), content)
+	}
+}
+
 func TestImportAtTheLowestLimits(t *testing.T) {
 	const lowest = "65536"
 	f := start(t, "--request-bytes-max", lowest, "--transaction-bytes-max", lowest, "--value-bytes-max", "1024")
@@ -103,8 +129,8 @@ func TestImportAtTheLowestLimits(t *testing.T) {
 	for i := range 600 {
 		lines = append(lines, str(fmt.Sprintf("a%03d", i), strings.Repeat("v", 500)))
 	}
-	content := file(slices.Concat(lines, collection(kvfile.List, 1100, 1000))...)
-	f.imports(ImportOptions{}, content, counts{Created: 601})
+	content := file(slices.Concat(lines, collection(kvfile.List, 1100, 1000), collection(kvfile.SortedSet, 300, 1000))...)
+	f.imports(ImportOptions{}, content, counts{Created: 602})
 	f.has("", content)
 
 	tooLarge := file(str("b", "1"), str("c", strings.Repeat("v", 1025)), str("d", "1"))

@@ -14,6 +14,11 @@ import (
 // stagingTTL is how long the staging key of a killed import remains.
 const stagingTTL = 10 * time.Minute
 
+// scatteredCostMax is the cost of a batch of scattered elements. Such a batch rewrites most of the pages that the earlier
+// ones have written, so it should be as large as the default transaction-bytes-max allows. Sorting is no remedy: a hash
+// keeps the order of insertion, and a sorted set has one tree by member and one by score.
+const scatteredCostMax = 32 << 20
+
 var errStagingChanged = errors.New("another client has changed the import's temporary key, or it has expired")
 
 // staging is a temporary key in which the import builds a collection that is too large for one transaction. A rename
@@ -67,11 +72,15 @@ func (im *importer) compareLarge(ctx context.Context, e *entry) error {
 
 // fill writes all elements to the staging key.
 func (s *staging) fill(ctx context.Context) error {
+	budget := s.budget
+	if s.entry.scattered {
+		budget = newBudget(scatteredCostMax)
+	}
 	cursor := s.file.At(s.entry.position)
 	var pending []kvfile.Element
 	cost := 0
 	for s.length < s.entry.digest.count {
-		for s.length+int64(len(pending)) < s.entry.digest.count && cost < s.budget {
+		for s.length+int64(len(pending)) < s.entry.digest.count && cost < budget.cost {
 			r, err := cursor.Next()
 			if err != nil {
 				return err
@@ -79,20 +88,20 @@ func (s *staging) fill(ctx context.Context) error {
 			pending = append(pending, r.Element)
 			cost += costOf(r.Element)
 		}
-		page := pending[:fitting(pending, costOf, s.budget)]
+		page := pending[:fitting(pending, costOf, budget.cost)]
 		pageCost := 0
 		for _, e := range page {
 			pageCost += costOf(e)
 		}
 		err := s.add(ctx, page)
 		if tooLarge(err) && len(page) > 1 {
-			s.shrink(pageCost)
+			budget.shrink(pageCost)
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		s.grow()
+		budget.grow()
 		s.length += int64(len(page))
 		pending, cost = pending[len(page):], cost-pageCost
 	}
