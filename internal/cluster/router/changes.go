@@ -11,6 +11,7 @@ import (
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/router/scanmerge"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
 )
@@ -66,12 +67,36 @@ func (r *Router) AppliedChanges(o *op.Changes) (page op.Result, ok bool) {
 	return page, ok && page.Next == nil && page.TS == at
 }
 
-// ChangesUpTo is Changes at a timestamp that the oracle has already allocated.
+// ChangesUpTo is Changes at a timestamp that the oracle has already allocated. It first asks each partition only for
+// its share of the page. If the changes are skewed, the shares do not fill the page, and it asks each for a whole one.
 func (r *Router) ChangesUpTo(ctx context.Context, o *op.Changes, at op.Timestamp) op.Outcome {
+	parts := r.State().Parts(rangeOf(o))
+	out := r.readChanges(ctx, o, at, parts, len(parts) > 1)
+	if len(parts) > 1 && out.Found && isShort(o, out.Items) {
+		return r.readChanges(ctx, o, at, parts, false)
+	}
+	return out
+}
+
+// isShort reports whether a page has fewer changes than requested, and less than half the bytes.
+func isShort(o *op.Changes, items []op.Item) bool {
+	size := 0
+	for i := range items {
+		size += items[i].DataBytes()
+	}
+	return len(items) < int(o.Limit) && (o.MaxBytes == 0 || size < int(o.MaxBytes/2))
+}
+
+func (r *Router) readChanges(ctx context.Context, o *op.Changes, at op.Timestamp, parts []placement.Range, shares bool) op.Outcome {
 	g := changePage{r: r, ctx: ctx, at: at, page: fsm.NewOldest(int(o.Limit), int(o.MaxBytes), at, changeSize, changeOrder)}
-	taskgroup.Each(r.State().Parts(rangeOf(o)), rangeParallelism, func(p placement.Range) {
+	limit, slots := max(int(o.Limit), 1), max(scanmerge.SlotCount(rangeOf(o)), 1)
+	taskgroup.Each(parts, rangeParallelism, func(p placement.Range) {
 		part := *o
 		part.From, part.To = p.From, p.To
+		if shares {
+			share := scanmerge.Share(limit, scanmerge.SlotCount(p.From, p.To), slots)
+			part.Limit, part.MaxBytes = uint32(share), uint32((int(o.MaxBytes)*share+limit-1)/limit)
+		}
 		g.readPart(&part)
 	})
 	if g.failed != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"kahuna/internal/op"
@@ -264,4 +265,38 @@ func TestPartitionsOfAPageOfChanges(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A partition reads its share of a page of changes, and a whole page only if the shares have left the page short.
+func TestPartitionsReadTheirShareOfChanges(t *testing.T) {
+	for _, c := range []struct {
+		busy       uint32 // how many partitions have changes
+		valueBytes int
+		items      int
+		limits     string
+	}{
+		{2, 1, 100, "[73 73]"},
+		{1, 1, 100, "[73 73 100 100]"},
+		{1, 999, 8, "[73 73]"},
+	} {
+		runScripted(t, twoRanges, func(s *scripted) {
+			var limits []uint32
+			var mu sync.Mutex
+			s.scriptOps(func(m message, o op.Op) op.Result {
+				mu.Lock()
+				defer mu.Unlock()
+				read, res := o.(*op.Changes), op.Result{Done: true, TS: m.at}
+				limits = append(limits, read.Limit)
+				for i := 0; m.partition <= c.busy && i < int(read.Limit) && i*c.valueBytes < int(read.MaxBytes); i++ {
+					res.TS = op.Timestamp(2*i) + op.Timestamp(m.partition) + 1
+					res.Items = append(res.Items, op.Item{TS: res.TS, Value: make([]byte, c.valueBytes)})
+				}
+				return res
+			})
+			out := s.ChangesUpTo(s.ctx, &op.Changes{Since: 1, Limit: 100, MaxBytes: 10_000}, 1000)
+			if len(out.Items) != c.items || out.TS != out.Items[c.items-1].TS || fmt.Sprint(limits) != c.limits {
+				t.Errorf("%+v: %d changes up to %d, after requests for %v (%v)", c, len(out.Items), out.TS, limits, out.Err)
+			}
+		})
+	}
 }

@@ -56,7 +56,7 @@ func (p *byKey) round(ctx context.Context) (covered []byte, failed op.Outcome) {
 	for _, left := range p.scanTogether(ctx, &s, take) {
 		failed = p.r.ForEachPart(ctx, left.From, left.To, func(from, to op.Position) (op.Outcome, bool) {
 			s.From, s.To = from, to
-			s.Limit = uint32(p.share(slotCount(from, to)))
+			s.Limit = uint32(p.share(SlotCount(from, to)))
 			read := s
 			out := p.r.Scan(ctx, &read)
 			if !out.Succeeded() {
@@ -76,7 +76,7 @@ func (p *byKey) round(ctx context.Context) (covered []byte, failed op.Outcome) {
 // scanTogether scans the partitions of the range on this node, or else node by node, and passes each result to take. It returns
 // the ranges that must be scanned partition by partition. With 16 partitions, that takes about eight times the CPU time.
 func (p *byKey) scanTogether(ctx context.Context, s *op.Scan, take func(*op.Result)) (left []Part) {
-	if slots := slotCount(p.o.From, p.o.To); slots > fsm.FewSlots {
+	if slots := SlotCount(p.o.From, p.o.To); slots > fsm.FewSlots {
 		s.Limit = uint32(p.share(slots))
 		if res := p.r.ScanLocally(ctx, s); res != nil {
 			take(res)
@@ -90,7 +90,7 @@ func (p *byKey) scanTogether(ctx context.Context, s *op.Scan, take func(*op.Resu
 	for node, parts := range byNode {
 		count := 0
 		for i := range parts {
-			count += slotCount(parts[i].From, parts[i].To)
+			count += SlotCount(parts[i].From, parts[i].To)
 		}
 		if node == "" || len(parts) == 1 || count <= fsm.FewSlots {
 			left = append(left, parts...)
@@ -152,20 +152,24 @@ func (p *byKey) full() bool {
 	return len(p.items) >= p.limit || p.o.MaxBytes > 0 && p.size >= int(p.o.MaxBytes)
 }
 
-// share returns how many keys to request from the given number of slots: their expected share of
-// the page plus three standard deviations, so that almost every page takes one round.
+// share returns how many keys to request from the given number of slots.
 func (p *byKey) share(of int) int {
-	missing := p.limit - len(p.items)
-	all := slotCount(p.o.From, p.o.To)
+	all := SlotCount(p.o.From, p.o.To)
 	if p.again || all == 0 {
-		return missing
+		return p.limit - len(p.items)
 	}
-	mean := float64(p.limit) * float64(of) / float64(all)
-	return max(1, min(p.limit, int(mean+3*math.Sqrt(mean))+2))
+	return Share(p.limit, of, all)
 }
 
-// slotCount returns the approximate number of slots between two positions.
-func slotCount(from, to op.Position) int {
+// Share returns how many items of a page to request from a part of all slots: their expected share of the page plus
+// three standard deviations, so that almost every page takes one round.
+func Share(limit, slots, all int) int {
+	mean := float64(limit) * float64(slots) / float64(all)
+	return max(1, min(limit, int(mean+3*math.Sqrt(mean))+2))
+}
+
+// SlotCount returns the approximate number of slots between two positions.
+func SlotCount(from, to op.Position) int {
 	if fsm.IsEnd(to) {
 		return op.Slots - int(from.Slot)
 	}
