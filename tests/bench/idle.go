@@ -19,7 +19,7 @@ func (r *stageRun) measureIdle(ctx context.Context) {
 	if len(r.targets) == 0 {
 		return
 	}
-	defer func() { r.idleShare = r.serversShare(ctx) }()
+	defer func() { r.idleShare = r.serversShare(ctx, restLook) }()
 	if !r.idle {
 		return
 	}
@@ -70,29 +70,32 @@ func (r *stageRun) measureEnd() {
 
 const (
 	restLook  = 250 * time.Millisecond
-	restLooks = 40
+	restMax   = 10 * time.Second
 	restShare = 0.15 // of one core, by all servers, above their idle use
 )
 
 // rest waits for background work from earlier cells, such as compactions, because the next cell
 // shares the machine with all servers. Work that takes longer than ten seconds becomes part of the
 // measurement.
-func (r *stageRun) rest(ctx context.Context) {
-	for range restLooks {
-		if r.serversShare(ctx) < r.idleShare+restShare {
+func (r *stageRun) rest(ctx context.Context) { r.awaitIdle(ctx, restLook, restMax) }
+
+// awaitIdle waits until the servers have been idle for the time look, but no longer than limit.
+func (r *stageRun) awaitIdle(ctx context.Context, look, limit time.Duration) {
+	for range limit / look {
+		if r.serversShare(ctx, look) < r.idleShare+restShare {
 			return
 		}
 	}
 }
 
-// serversShare returns the share of one core that the servers use during restLook, or 0 if ctx
+// serversShare returns the share of one core that the servers use during look, or 0 if ctx
 // ends.
-func (r *stageRun) serversShare(ctx context.Context) float64 {
+func (r *stageRun) serversShare(ctx context.Context, look time.Duration) float64 {
 	before := r.serversCPU()
-	if !clock.Pause(ctx, restLook) {
+	if !clock.Pause(ctx, look) {
 		return 0
 	}
-	return float64(r.serversCPU()-before) / float64(restLook)
+	return float64(r.serversCPU()-before) / float64(look)
 }
 
 // serversCPU returns the total CPU time of the running servers.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kahuna/tests/bench/fleet"
+	"kahuna/tests/bench/growth"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -39,7 +40,7 @@ type options struct {
 	measure       time.Duration  // measured time of a cell in one round; 0: the default of each part
 	rounds        int            // 0: the default of each part
 	clients       int
-	nodes         []int // cluster sizes of the part "compare"
+	nodes         []int // cluster sizes of the parts "compare" and "growth"
 	scaleNodes    int
 	warmup        time.Duration // the longest warm-up of a system
 	grow          time.Duration
@@ -47,6 +48,7 @@ type options struct {
 	roundTrips    []time.Duration
 	manyKeys      int
 	largeKeys     int
+	size          int // the usual size of the part "growth"
 	sustain       time.Duration
 	rate          float64
 	quick         bool
@@ -100,7 +102,9 @@ cloud:       the latency of writes that arrive at random, on capped disks: the w
              to 1 and 3 nodes, log-1 and log-3 do so with a second volume for each system's log, and zones delays syncs
              and messages; needs Linux, root, loop devices and cgroups
 fleet:       what --instances idle clients cost 3 nodes of Kahuna, etcd and ZooKeeper, and what they lose in --faults;
-             its workloads are idle and the names of the faults; needs Linux`
+             its workloads are idle and the names of the faults; needs Linux
+growth:      the CPU time of every family of commands, the subcommands and the clients at --size and at ten times that size,
+             on the clusters of --nodes; several nodes have four partitions and are addressed through a follower; needs Linux`
 
 // parseOptions parses the flags and prints any error to out.
 func parseOptions(args []string, out io.Writer) (options, error) {
@@ -112,18 +116,19 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.StringVar(&raw.systems, "systems", "kahuna-leader,redis,etcd-leader,zookeeper", "comma-separated systems of the part compare: "+
 		strings.Join(allSystems, ", ")+"; the other parts use the same programs")
 	fs.StringVar(&raw.workloads, "workloads", "", "regular expression; only workloads with a matching id run (default: a selection per part): "+
-		strings.Join(workload.IDs(), " "))
-	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 120 in the part cloud; 15 in the part fleet)")
+		strings.Join(workload.IDs(), " ")+"; in the part growth: "+strings.Join(growth.Names(), " "))
+	fs.Float64Var(&raw.seconds, "seconds", 0, "measured seconds per cell and round, after a warm-up of one eighth (default: 1 to 2, by part; 20 to 120 in the part cloud; 15 in the part fleet; 0.1 in the part growth)")
 	fs.IntVar(&o.rounds, "rounds", 0, "rounds; the result is the median (default: 1 to 3, by part)")
 	fs.DurationVar(&o.warmup, "warmup", 3*time.Minute, "longest time for which a system is kept under load until its rate is level; 0 measures cold systems")
 	fs.IntVar(&o.clients, "clients", 50, "number of clients, except in workloads that fix it")
-	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the part compare; Redis runs only with 1")
+	fs.StringVar(&raw.nodes, "nodes", "1,3", "comma-separated cluster sizes of the parts compare and growth; Redis runs only with 1")
 	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
 	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
 	fs.DurationVar(&o.rest, "rest", 90*time.Second, "time without load in which the large clusters of the part scale spread their replicas")
 	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
 	fs.IntVar(&o.manyKeys, "many-keys", 1_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
+	fs.IntVar(&o.size, "size", 10_000, "usual number of keys in the part growth; the other sizes of its jobs are proportional")
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the parts cloud and fleet")
@@ -134,7 +139,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.BoolVar(&o.tls, "tls", false, "make Kahuna require TLS and a password in the part fleet")
 	fs.StringVar(&raw.faults, "faults", "", "comma-separated faults of Kahuna in the part fleet: kill (of the leader), freeze (of the leader), "+
 		"restart (rolling), cpu (a shortage; needs root and cgroups)")
-	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0, --rest 0, --no-collection, and a tenth of the times of a fleet")
+	fs.BoolVar(&o.quick, "quick", false, "smoke test: one round of 0.5 s per cell, --sustain 2s, --warmup 0, --grow 0, --rest 0, --no-collection, a tenth of the times of a fleet, and one run of each job of the part growth")
 	fs.BoolVar(&o.noIdle, "no-idle", false, "do not measure an idle node in the part compare")
 	fs.StringVar(&o.kahuna, "kahuna", "", "path of a kahuna binary (default: build this module)")
 	fs.StringVar(&o.baseline, "baseline", "", "path of a second kahuna binary; each kahuna system gets a counterpart that runs it in the same rounds")
@@ -197,6 +202,8 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--many-keys must be %d to %d, got %d", workload.Keys+1, workload.KeysMax, o.manyKeys)
 	case o.largeKeys < 1 || o.largeKeys > workload.KeysMax:
 		return fmt.Errorf("--large-keys must be 1 to %d, got %d", workload.KeysMax, o.largeKeys)
+	case o.size < growth.SizeMin || o.size > growth.SizeMax:
+		return fmt.Errorf("--size must be %d to %d, got %d", growth.SizeMin, growth.SizeMax, o.size)
 	case o.sustain < time.Second || o.sustain > sustainMax || o.sustain%time.Second != 0:
 		return fmt.Errorf("--sustain must be whole seconds from 1s to %v, got %v", sustainMax, o.sustain)
 	}

@@ -31,10 +31,10 @@ type group struct {
 	workloads []workload.Workload
 }
 
-// defaultParts are the parts that need no privileges and no raised limits.
+// defaultParts run unless --parts names others. They need no privileges and no raised limits.
 var defaultParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
 
-var allParts = append(slices.Clone(defaultParts), report.Cloud, report.Fleet)
+var allParts = append(slices.Clone(defaultParts), report.Cloud, report.Fleet, report.Growth)
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
 // Redis, and a cluster with etcd.
@@ -52,7 +52,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
 	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
-		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages(), o.fleetStages())
+		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages(), o.fleetStages(), o.growthStages())
 	for _, s := range all {
 		for i := range s.groups {
 			if g := &s.groups[i]; !slices.Contains(o.baselineParts, g.part) {

@@ -43,7 +43,7 @@ type target struct {
 	report *report.Report
 	found  *report.System
 	inst   *system.Instance
-	driver workload.Driver // nil in the part "fleet"
+	driver workload.Driver // nil in the parts "fleet" and "growth"
 	leader int             // the node that all clients connect to, if the system has them at the leader
 	lost   bool            // it has failed, so its remaining cells are skipped
 }
@@ -52,6 +52,9 @@ type target struct {
 func (b *bench) runStage(ctx context.Context, s stage) []*report.Report {
 	if s.groups[0].part == report.Fleet {
 		return b.runFleet(ctx, s)
+	}
+	if s.groups[0].part == report.Growth {
+		return b.runGrowth(ctx, s)
 	}
 	if g := s.groups[0]; g.setup.SyncDelay > 0 {
 		// The injector of each node blocks in a system call, where it keeps one of the runtime's processors for up to
@@ -123,7 +126,7 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	}
 	t.found.Version = t.inst.System.Version(ctx)
 	t.found.ReadyMs = milliseconds(t.inst.Ready)
-	if t.group.part == report.Fleet {
+	if t.group.part == report.Fleet || t.group.part == report.Growth {
 		return nil
 	}
 	if t.group.part == report.Recipes {

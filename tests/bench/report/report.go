@@ -26,6 +26,7 @@ const (
 	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
 	Syncs        Metric = "fsyncs_per_op"
 	Logged       Metric = "logged_per_op" // as system.Instance.Logged
+	UnitCost     Metric = "us_per_unit"   // in the part Growth: the CPU time of one Cell.Unit
 	Conflicts    Metric = "conflicts"     // transactions that the server has aborted
 	Operations   Metric = "operations"
 	Errors       Metric = "errors" // error replies and wrong ones
@@ -74,6 +75,10 @@ type Cell struct {
 	Median   Metrics           `json:"median"`            // each metric by itself
 	Failure  string            `json:"failure,omitempty"` // of the first round that failed
 	Workload workload.Workload `json:"-"`
+	// Unit is what a job of the part Growth counts, such as "key".
+	Unit string `json:"unit,omitempty"`
+	// Skipped is the reason why such a job was not run.
+	Skipped string `json:"skipped,omitempty"`
 }
 
 // NewCell is a cell without rounds.

@@ -21,6 +21,7 @@ const (
 	Sustained   = "sustained"
 	Cloud       = "cloud"
 	Fleet       = "fleet"
+	Growth      = "growth"
 )
 
 // Setup describes the clusters of a report.

@@ -120,6 +120,7 @@ func (r *Run) writeSummary(b *strings.Builder) {
 	for _, one := range r.Part(Fleet) {
 		writeFleet(b, one)
 	}
+	writeGrowth(b, r.Part(Growth))
 	if one := r.Sustained(); one != nil && one.Sustained.OK() {
 		writeSustained(b, one)
 	}

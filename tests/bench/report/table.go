@@ -21,6 +21,9 @@ func (r *Run) Write(w io.Writer) error {
 	r.writeBaseline(&b)
 	r.writeFloor(&b)
 	for _, one := range r.Reports {
+		if one.Part == Growth {
+			continue // Its summary has all figures.
+		}
 		fmt.Fprintf(&b, "### %s: %s\n\n", one.Part, one.Setup)
 		one.writeSystems(&b)
 		if one.Part != Fleet {

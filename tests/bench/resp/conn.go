@@ -45,6 +45,15 @@ func DialTLS(addr string, config *tls.Config) (*Conn, error) {
 // Append adds one command to what the next Flush sends. The arguments are copied.
 func (c *Conn) Append(args ...[]byte) { c.out = AppendCommand(c.out, args...) }
 
+// AppendStrings is like Append, but allocates.
+func (c *Conn) AppendStrings(args ...string) {
+	parts := make([][]byte, len(args))
+	for i, a := range args {
+		parts[i] = []byte(a)
+	}
+	c.Append(parts...)
+}
+
 // Flush sends all appended commands in one write.
 func (c *Conn) Flush() error {
 	_, err := c.net.Write(c.out)
@@ -57,11 +66,7 @@ func (c *Conn) Read(r *Reply) error { return c.reader.Read(r) }
 
 // Call sends one command and reads its reply, for set-up outside the measured path.
 func (c *Conn) Call(r *Reply, args ...string) error {
-	parts := make([][]byte, len(args))
-	for i, a := range args {
-		parts[i] = []byte(a)
-	}
-	c.Append(parts...)
+	c.AppendStrings(args...)
 	if err := c.Flush(); err != nil {
 		return err
 	}

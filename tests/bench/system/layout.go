@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"kahuna/tests/bench/resp"
 )
 
 // noLeader stands for the leader of a group that no node, or more than one, claims to lead.
@@ -95,7 +97,7 @@ func (i *Instance) layoutOf(first int) (l Layout, err error) {
 		if err != nil {
 			return l, err
 		}
-		led, pending := parseClusterInfo(info.text)
+		led, pending := parseClusterInfo(info.Text)
 		for _, id := range led {
 			if _, claimed := leaders[id]; claimed {
 				leaders[id] = noLeader
@@ -107,7 +109,7 @@ func (i *Instance) layoutOf(first int) (l Layout, err error) {
 			l.Pending = pending
 		}
 	}
-	for _, entry := range list.items {
+	for _, entry := range list.Items {
 		p, err := parsePartition(entry, leaders)
 		if err != nil {
 			return l, err
@@ -139,18 +141,18 @@ func parseClusterInfo(info string) (led []int, pending string) {
 }
 
 // parsePartition converts an entry of PARTITION LIST.
-func parsePartition(entry value, leaders map[int]int) (p Partition, err error) {
-	if p.ID, err = strconv.Atoi(entry.field("id").text); err != nil {
+func parsePartition(entry resp.Value, leaders map[int]int) (p Partition, err error) {
+	if p.ID, err = strconv.Atoi(entry.Field("id").Text); err != nil {
 		return p, fmt.Errorf("PARTITION LIST returned an invalid id: %w", err)
 	}
 	p.Leader = noLeader
 	if leader, ok := leaders[p.ID]; ok {
 		p.Leader = leader
 	}
-	for _, name := range entry.field("replicas").items {
-		n, err := strconv.Atoi(strings.TrimPrefix(name.text, "n"))
+	for _, name := range entry.Field("replicas").Items {
+		n, err := strconv.Atoi(strings.TrimPrefix(name.Text, "n"))
 		if err != nil {
-			return p, fmt.Errorf("PARTITION LIST returned the unknown node %q", name.text)
+			return p, fmt.Errorf("PARTITION LIST returned the unknown node %q", name.Text)
 		}
 		p.Replicas = append(p.Replicas, n)
 	}
@@ -166,14 +168,14 @@ type SlotRange struct {
 // Slots returns the slot map of the Kahuna node at addr.
 func Slots(addr string) (ranges []SlotRange, err error) {
 	reply, err := Credentials{}.call(addr, "CLUSTER", "SLOTS")
-	for _, entry := range reply.items {
-		if len(entry.items) < 3 || len(entry.items[2].items) < 2 {
+	for _, entry := range reply.Items {
+		if len(entry.Items) < 3 || len(entry.Items[2].Items) < 2 {
 			return nil, errors.New("CLUSTER SLOTS returned an entry without a node")
 		}
-		first, firstErr := strconv.Atoi(entry.items[0].text)
-		last, lastErr := strconv.Atoi(entry.items[1].text)
-		node := entry.items[2].items
-		ranges = append(ranges, SlotRange{first, last, node[0].text + ":" + node[1].text})
+		first, firstErr := strconv.Atoi(entry.Items[0].Text)
+		last, lastErr := strconv.Atoi(entry.Items[1].Text)
+		node := entry.Items[2].Items
+		ranges = append(ranges, SlotRange{first, last, node[0].Text + ":" + node[1].Text})
 		err = errors.Join(err, firstErr, lastErr)
 	}
 	return ranges, err

@@ -56,6 +56,9 @@ func readProcess(pid int) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
+	if cpu, ok := exactCPU(pid); ok {
+		u.CPU = cpu
+	}
 	u.WrittenBytes = -1
 	if io, err := os.ReadFile(base + "io"); err == nil { // readable for the same user only, and not in every container
 		u.WrittenBytes = parseWritten(io)

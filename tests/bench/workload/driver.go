@@ -49,7 +49,7 @@ func NewDriver(name string, c Cluster) (Driver, error) {
 	case system.Redis:
 		return newRESPDriver(c, redisDialect{}), nil
 	case system.EtcdLeader:
-		leader, err := etcdLeader(c.Addrs)
+		leader, err := EtcdLeader(c.Addrs)
 		if err != nil {
 			return nil, err
 		}

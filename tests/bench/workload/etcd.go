@@ -45,19 +45,20 @@ func newEtcdDriver(cluster Cluster, own bool) (Driver, error) {
 
 // connect makes client number n. Clients are spread over the nodes.
 func (d *etcdDriver) connect(n int) (*clientv3.Client, error) {
-	return connectEtcd(d.addrs[n%len(d.addrs)])
+	return ConnectEtcd(d.addrs[n%len(d.addrs)])
 }
 
-func connectEtcd(addr string) (*clientv3.Client, error) {
+// ConnectEtcd returns a client of the etcd node at addr.
+func ConnectEtcd(addr string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: []string{addr}, DialTimeout: setUpTimeout, Logger: zap.NewNop()})
 }
 
-// etcdLeader is the address of the node that leads.
-func etcdLeader(addrs []string) (string, error) {
+// EtcdLeader returns the address of the node that leads.
+func EtcdLeader(addrs []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), setUpTimeout)
 	defer cancel()
 	for _, addr := range addrs {
-		c, err := connectEtcd(addr)
+		c, err := ConnectEtcd(addr)
 		if err != nil {
 			return "", err
 		}
