@@ -191,7 +191,7 @@ func TestWrongFlags(t *testing.T) {
 		{"--rounds", "-1"}, {"--seconds", "NaN"}, {"--seconds", "1e9"}, {"--clients", "0"}, {"--clients", "99999"}, {"--rate", "-1"}, {"--nodes", "0"}, {"--nodes", "1,1"}, {"--nodes", "x"},
 		{"--parts", "x"}, {"--parts", "stores", "--systems", "redis"}, {"--scale-nodes", "10"}, {"--grow", "-1s"}, {"--warmup", "-1s"}, {"--round-trips", "1"}, {"--round-trips", "1s"},
 		{"--many-keys", "10000"}, {"--large-keys", "0"}, {"--sustain", "1500ms"}, {"--baseline-parts", "x"}, {"--rest", "-1s"}, {"--parts", "cloud", "--rate", "1e6"},
-		{"--instances", "0"}, {"--partitions", "0"}, {"--faults", "x"}, {"--parts", "fleet", "--rate", "1e6"}, {"--nope"}, {"x"}} {
+		{"--size", "199"}, {"--size", "100001"}, {"--instances", "0"}, {"--partitions", "0"}, {"--faults", "x"}, {"--parts", "fleet", "--rate", "1e6"}, {"--nope"}, {"x"}} {
 		var progress bytes.Buffer
 		if code := run(t.Context(), args, io.Discard, &progress); code != exitUsage || progress.Len() == 0 {
 			t.Errorf("%q: exit code %d, said %q", args, code, &progress)

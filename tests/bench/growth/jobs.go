@@ -1,5 +1,7 @@
 package growth
 
+import "slices"
+
 // The units of the jobs.
 const (
 	perCall    = "call"
@@ -17,9 +19,7 @@ var DataSets = []DataSet{
 	{loadDeleted, deletedJobs},
 	{loadCoordination, coordinationJobs},
 	{loadCollections, collectionJobs},
-	{nil, writeJobs},
-	{nil, largeValueJobs},
-	{nil, crowdJobs},
+	{nil, slices.Concat(crowdJobs, largeValueJobs, writeJobs)},
 }
 
 var replacedJobs = []Job{
@@ -51,9 +51,10 @@ var replacedJobs = []Job{
 	each("cli-kv-watch", perChange, all, prints("kv watch --since $past --count $size k/", newTag)).etcd(etcdCatchUp(false)),
 	each("cli-kv-export", perKey, all, prints("kv export k/", newTag)).etcd(etcdListing("k/", "", newTag)),
 	each("cli-kv-export-asof", perKey, all, prints("kv export --as-of $past k/", oldTag)).etcd(etcdListing("k/", "past", oldTag)),
-	each("cli-backup", perKey, all, writesKeys("backup backup-$run", "backup-$run")),
-	each("cli-backup-verify", perKey, all, writesKeys("backup verify backup", "backup")).after(backUp),
-	each("cli-restore", perKey, all, writesKeys("restore backup --data-dir restored-$run", "restored-$run")).after(backUp),
+	each("cli-backup", perKey, all, checkedBackup),
+	each("cli-backup-verify", perKey, all, reportsKeys("backup verify backup")).after(backUp),
+	each("cli-restore", perKey, all, reportsKeys("restore backup --data-dir restored")).after(backUp).once(),
+	each("cli-recover", perKey, all, reportsKeys("recover survivor --data-dir recovered")).after(restoreSurvivor).once(),
 	call("console-overview", 1, page("", "n0")),
 	call("console-folders", 1, page("keys", "few/")),
 	call("console-folder", 1, page("keys?prefix=k/", "name=k")),
@@ -67,8 +68,8 @@ var replacedJobs = []Job{
 
 var deletedJobs = []Job{
 	call("keys-list-among-deleted", few, listing("k/", newTag)).etcd(etcdListing("k/", "", newTag)),
-	call("generic-scan-among-deleted", few, iterate("SCAN $cursor COUNT 1000")).redis(),
-	call("generic-randomkey-among-deleted", 1, matches("RANDOMKEY", "k/")).redis(),
+	call("generic-scan-among-deleted", few, iterate("SCAN $cursor MATCH k/* COUNT 1000")).redis(),
+	call("generic-randomkey-among-deleted", 1, positive(reply("RANDOMKEY"))).redis(),
 	each("cli-kv-export-undo", perKey, all, prints("kv export --as-of $past --deleted-by $deleted k/", oldTag)).
 		etcd(etcdListing("k/", "past", oldTag)),
 	call("keys-get-revision", 1, getRevision).after(writeRevisions).etcd(etcdGetRevision),

@@ -6,19 +6,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"kahuna/client"
 	"kahuna/tests/bench/system"
-	"kahuna/tests/bench/workload"
 	"kahuna/tests/framework"
 )
 
@@ -72,20 +71,34 @@ func causes(line string, check step) step {
 	}
 }
 
-// writesKeys returns a step that runs a subcommand. Its figure is the size if the file or directory at path is then
-// large enough for the random values of that many keys.
-func writesKeys(line, path string) step {
-	return causes(line, func(e *Env) int {
-		var total int64
-		e.ok(filepath.Walk(filepath.Join(e.Dir, e.expand(path, 0)[0]), func(_ string, info fs.FileInfo, err error) error {
-			if err == nil && info.Mode().IsRegular() {
-				total += info.Size()
-			}
-			return err
-		}))
-		const compressedBytes = workload.ValueBytes / 2 // A random letter has more than four bits.
-		return min(e.Size, int(total/compressedBytes))
-	})
+var keyCount = regexp.MustCompile(`(\d+) (?:keys|records)`)
+
+// reportsKeys returns a step whose figure is the number of keys that a subcommand reports. It is capped at the size,
+// because other jobs add keys.
+func reportsKeys(line string) step {
+	return func(e *Env) int {
+		match := keyCount.FindStringSubmatch(e.kahuna(line))
+		if match == nil {
+			return 0
+		}
+		n, _ := strconv.Atoi(match[1]) // The pattern admits only digits.
+		return min(e.Size, n)
+	}
+}
+
+// checkedBackup writes a new backup, and verifies it without counting the CPU time of that check.
+func checkedBackup(e *Env) int {
+	e.kahuna("backup backup-$run")
+	cpu := e.clientCPU
+	keys := reportsKeys("backup verify backup-$run")(e)
+	e.clientCPU = cpu
+	return keys
+}
+
+// restoreSurvivor writes the data directory "survivor".
+func restoreSurvivor(e *Env) {
+	backUp(e)
+	e.kahuna("restore backup --data-dir survivor")
 }
 
 // backUp writes the file "backup", unless an earlier job has.
@@ -116,7 +129,7 @@ func page(path, text string) step {
 	return positive(func(e *Env) int {
 		const adminPort = 3
 		browser := http.Client{Timeout: replyTimeout}
-		r, err := browser.Get("http://" + e.Listen[adminPort] + "/ui/" + e.expand(path, 0)[0])
+		r, err := browser.Get("http://" + e.Listen[adminPort] + e.expand("/ui/"+path, 0)[0])
 		if !e.ok(err) {
 			return 0
 		}

@@ -32,7 +32,7 @@ func writeGrowth(b *strings.Builder, reports []*Report) {
 }
 
 func writeGrowthTable(b *strings.Builder, usual, large *Report) {
-	fmt.Fprintf(b, "### Growth: %s\n\nMicroseconds of CPU time for each unit, worst growth first.\n\n", usual.Setup)
+	fmt.Fprintf(b, "### Growth: %s\n\nThese figures are microseconds of CPU time for each unit, worst growth first.\n\n", usual.Setup)
 	size := thousands(int64(large.Keys))
 	writeHeader(b, 2, "Job", "Unit", "At "+thousands(int64(usual.Keys)), "At "+size, "Growth", "Peer at "+size, "Peer's growth", "Ratio to the peer")
 	for _, r := range growthRows(usual, large) {
