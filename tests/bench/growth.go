@@ -32,17 +32,7 @@ func (o *options) growthStages() (stages []stage) {
 			setup.Partitions = growthPartitions
 		}
 		for _, set := range growth.DataSets {
-			g := group{part: report.Growth, setup: setup}
-			for _, j := range set.Jobs {
-				selected := o.matching([]workload.Workload{{ID: j.Name}})
-				g.workloads = append(g.workloads, selected...)
-				for _, name := range o.included(system.Kahuna, system.Baseline, system.Redis, system.Etcd) {
-					comparable := nodes == 1 || name != system.Redis
-					if len(selected) > 0 && comparable && j.RunsOn(name) && !slices.Contains(g.systems, name) {
-						g.systems = append(g.systems, name)
-					}
-				}
-			}
+			g := o.growthGroup(set, setup)
 			for _, size := range []int{o.size, report.GrowthFactor * o.size} {
 				g.setup.Keys = size
 				g.systems = slices.Clone(g.systems) // The caller filters each stage's systems in place.
@@ -51,6 +41,25 @@ func (o *options) growthStages() (stages []stage) {
 		}
 	}
 	return stages
+}
+
+// growthGroup returns the selected jobs of a data set, and the systems that have any of them.
+func (o *options) growthGroup(set growth.DataSet, setup report.Setup) group {
+	g := group{part: report.Growth, setup: setup}
+	var jobs []growth.Job
+	for _, j := range set.Jobs {
+		if o.workloads == nil || o.workloads.MatchString(j.Name) {
+			jobs = append(jobs, j)
+			g.workloads = append(g.workloads, workload.Workload{ID: j.Name})
+		}
+	}
+	for _, name := range o.included(system.Kahuna, system.Baseline, system.Redis, system.Etcd) {
+		supportsSetup := setup.Nodes == 1 || name != system.Redis
+		if supportsSetup && slices.ContainsFunc(jobs, func(j growth.Job) bool { return j.RunsOn(name) }) {
+			g.systems = append(g.systems, name)
+		}
+	}
+	return g
 }
 
 // growthRun is a stage of the part "growth", which has one data set at one size.

@@ -108,7 +108,7 @@ var collectionJobs = []Job{
 	call("hash-replace", 1, reply("HDEL hash $id; HSET hash $id $score")).redis(),
 	call("hash-scan-page", 1, positive(reply("HSCAN hash 0 COUNT 10", 1))).redis(),
 	each("hash-keys", perElement, half, reply("HKEYS hash")).redis(),
-	call("console-hash", 1, page("keys/key?name=hash", "<td")),
+	call("console-hash", 1, page("keys/key?name=hash", `[0-9a-f]{8}-[0-9a-f]{4}-`)),
 	call("list-rotate", len(uuid(0)), reply("LMOVE list list LEFT RIGHT")).redis(),
 	call("list-index", len(uuid(0)), reply("LINDEX list $i")).redis(),
 	call("set-replace", 1, reply("SREM set $id; SADD set $id")).redis(),

@@ -124,9 +124,10 @@ func fillSource(fill func(*Env)) func(*Env) {
 	}
 }
 
-// page returns a step whose figure is 1 if a page of the console contains a text.
-func page(path, text string) step {
-	return positive(func(e *Env) int {
+// page returns a step whose figure is 1 if a page of the console matches a regular expression.
+func page(path, pattern string) step {
+	want := regexp.MustCompile(pattern)
+	return func(e *Env) int {
 		const adminPort = 3
 		browser := http.Client{Timeout: replyTimeout}
 		r, err := browser.Get("http://" + e.Listen[adminPort] + e.expand("/ui/"+path, 0)[0])
@@ -135,11 +136,11 @@ func page(path, text string) step {
 		}
 		defer r.Body.Close()
 		body, err := io.ReadAll(r.Body)
-		if !e.ok(err) || r.StatusCode != http.StatusOK {
-			return 0
+		if err == nil && r.StatusCode != http.StatusOK {
+			err = fmt.Errorf("the page %s has the status %s, want 200", r.Request.URL, r.Status)
 		}
-		return bytes.Count(body, []byte(text))
-	})
+		return count(e.ok(err) && want.Match(body))
+	}
 }
 
 // goClient returns a step that calls run with a new pool, and counts the CPU time of this process.

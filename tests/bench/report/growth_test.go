@@ -12,7 +12,7 @@ func TestGrowthTableBeginsWithTheWorstGrowth(t *testing.T) {
 	large := &Report{Part: Growth, Setup: Setup{Nodes: 1, Partitions: 1, Keys: 2000}}
 	add := func(r *Report, name, id string, cost float64) {
 		c := &Cell{System: name, ID: id, Unit: "key"}
-		c.Add(Round{Metrics: Metrics{UnitCost: cost}})
+		c.Add(Round{Metrics: Metrics{Operations: 1, UnitCost: cost}})
 		r.Cells = append(r.Cells, c)
 	}
 	for _, c := range []struct {
