@@ -16,13 +16,15 @@ const (
 	hour = "3600000" // in milliseconds; a TTL that outlasts the jobs of a data set
 	// valueBytesMax is the default of Kahuna's setting value-bytes-max.
 	valueBytesMax = 4 << 20
+	// leaseNamesMax is the most keys and locks that Kahuna attaches to one lease.
+	leaseNamesMax = 20_000
 )
 
 // These functions derive a number of units from the size.
 func all(size int) int        { return size }
 func triple(size int) int     { return 3 * size }
 func half(size int) int       { return size / 2 }
-func leased(size int) int     { return size / 5 }
+func leased(size int) int     { return min(size/5, leaseNamesMax) }
 func tenth(size int) int      { return size / 10 }
 func crowd(size int) int      { return size / SizeMin }
 func largeBytes(size int) int { return 10 * size }
@@ -50,17 +52,26 @@ func loadDeleted(e *Env) {
 	e.put("k/", newTag, few)
 }
 
-// loadCoordination attaches keys to $lease. On Kahuna it also creates locks, holders of one lock, sequences, and
-// idempotency keys of one sequence.
+// loadCoordination attaches keys to $lease, and grants the empty lease $session. On Kahuna it also creates locks,
+// holders of one lock, sequences, and idempotency keys of one sequence.
 func loadCoordination(e *Env) {
 	if e.System == system.Etcd {
-		e.etcdLoadLease()
+		e.etcdGrant("session")
+		e.etcdPut("leased/", newTag, leased(e.Size), e.etcdGrant("lease"))
 		return
 	}
+	e.marks["session"] = e.do("LEASE GRANT " + hour).Text
 	e.marks["lease"] = e.do("LEASE GRANT " + hour).Text
 	e.pipeline("KSET leased/$id $new LEASE $lease", leased(e.Size))
 	for _, line := range []string{"LOCK lock/$id me " + hour, "LOCK shared $id " + hour + " SHARED", "SEQNEXT seq/$id", "SEQNEXT orders IDEM $id"} {
 		e.pipeline(line, tenth(e.Size))
+	}
+}
+
+// requireGrownLease skips a job at the sizes at which $lease has stopped growing.
+func requireGrownLease(e *Env) {
+	if leased(e.Size) == leased(e.Size-SizeMin) {
+		e.ok(fmt.Errorf("%w: a lease holds at most %d keys; use a smaller --size", ErrUnavailable, leaseNamesMax))
 	}
 }
 

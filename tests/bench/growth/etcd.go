@@ -57,13 +57,13 @@ func (e *Env) etcdPut(prefix, tag string, n int, options ...clientv3.OpOption) {
 	}
 }
 
-func (e *Env) etcdLoadLease() {
+// etcdGrant makes a mark stand for a new lease, and returns the option that attaches a key to it.
+func (e *Env) etcdGrant(mark string) clientv3.OpOption {
 	const hourSeconds = 3600
-	lease, err := e.etcd.Grant(e.ctx, hourSeconds)
-	if e.ok(err) {
-		e.marks["lease"] = strconv.FormatInt(int64(lease.ID), 10)
-		e.etcdPut("leased/", newTag, leased(e.Size), clientv3.WithLease(lease.ID))
+	if lease, err := e.etcd.Grant(e.ctx, hourSeconds); e.ok(err) {
+		e.marks[mark] = strconv.FormatInt(int64(lease.ID), 10)
 	}
+	return clientv3.WithLease(clientv3.LeaseID(e.number(mark)))
 }
 
 func (e *Env) etcdWriteRevisions() {
@@ -146,11 +146,11 @@ func etcdDeletePrefix(prefix string) step {
 	}
 }
 
-// etcdLock locks and unlocks a mutex on the lease of the data set.
+// etcdLock locks and unlocks a mutex on the lease $session.
 func etcdLock(e *Env) int {
-	key := "mutex/" + e.marks["lease"]
+	key := "mutex/" + e.marks["session"]
 	free := clientv3.Compare(clientv3.CreateRevision(key), "=", 0)
-	lock := clientv3.OpPut(key, "", clientv3.WithLease(clientv3.LeaseID(e.number("lease"))))
+	lock := clientv3.OpPut(key, "", clientv3.WithLease(clientv3.LeaseID(e.number("session"))))
 	e.etcdDo([]clientv3.Cmp{free}, lock, clientv3.OpGet("mutex/", clientv3.WithFirstCreate()...))
 	return etcdDeletePrefix(key)(e)
 }

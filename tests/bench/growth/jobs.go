@@ -79,27 +79,27 @@ var deletedJobs = []Job{
 }
 
 var coordinationJobs = []Job{
-	call("locks-cycle", 1, reply("LOCK mutex me 0 LEASE $lease; UNLOCK mutex me")).etcd(etcdLock),
+	call("locks-cycle", 1, reply("LOCK mutex me 0 LEASE $session; UNLOCK mutex me")).etcd(etcdLock),
 	call("locks-extend", 1, positive(reply("LOCKEXTEND lock/$id me "+hour))),
 	call("locks-info-of-one-holder", 1, field("LOCKINFO shared OWNER $id", "holders")),
 	each("locks-scan", perElement, tenth, iterate("LOCKSCAN $cursor MATCH lock/* COUNT 1000")),
 	call("sequences-next", 1, positive(reply("SEQNEXT seq/$id"))),
 	call("sequences-repeat", 1, positive(reply("SEQNEXT orders IDEM $id"))),
 	each("sequences-scan", perElement, tenth, iterate("SEQSCAN $cursor MATCH seq/* COUNT 1000")),
-	call("leases-renew", 1, reply("LEASE RENEW $lease")),
-	call("leases-names", few, reply("LEASE NAMES $lease LIMIT 10", 1)),
-	each("leases-info", perCall, leased, field("LEASE INFO $lease", "keys")).etcd(etcdLeaseInfo),
+	call("leases-renew", 1, reply("LEASE RENEW $lease")).after(requireGrownLease),
+	call("leases-names", few, reply("LEASE NAMES $lease LIMIT 10", 1)).after(requireGrownLease),
+	each("leases-info", perCall, leased, field("LEASE INFO $lease", "keys")).after(requireGrownLease).etcd(etcdLeaseInfo),
 	call("cli-lock", 1, prints("lock job -- echo ran", "ran")),
 	call("cli-lease", 1, prints("lease --key service=up -- echo ran", "ran")),
 	each("cli-locks", perElement, tenth, prints("locks lock/*", "lock/")),
 	call("cli-seq-next", 1, positive(printsNumber("seq next seq/$id"))),
 	call("console-locks", 1, page("locks", "lock/")),
-	call("console-lease", 1, page("locks/lease?id=$lease", "leased/")),
+	call("console-lease", 1, page("locks/lease?id=$lease", "leased/")).after(requireGrownLease),
 	call("console-sequences", 1, page("sequences", "seq/")),
 	each("client-go-lock", perCycle, exactly(lockCycles), goClient(goLock)),
 	each("client-python-lock", perCycle, exactly(lockCycles), python(lockCycles)).after(findPython),
 	each("client-node-lock", perCycle, exactly(lockCycles), node(lockCycles)).after(installNode),
-	each("leases-revoke", perKey, leased, reply("LEASE REVOKE $lease")).etcd(etcdRevoke).once(),
+	each("leases-revoke", perKey, leased, reply("LEASE REVOKE $lease")).after(requireGrownLease).etcd(etcdRevoke).once(),
 }
 
 // The writes among these jobs keep the size of their collection.
