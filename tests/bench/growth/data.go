@@ -21,13 +21,14 @@ const (
 )
 
 // These functions derive a number of units from the size.
-func all(size int) int        { return size }
-func triple(size int) int     { return 3 * size }
-func half(size int) int       { return size / 2 }
-func leased(size int) int     { return min(size/5, leaseNamesMax) }
-func tenth(size int) int      { return size / 10 }
-func crowd(size int) int      { return size / SizeMin }
-func largeBytes(size int) int { return 10 * size }
+func all(size int) int            { return size }
+func triple(size int) int         { return 3 * size }
+func half(size int) int           { return size / 2 }
+func leased(size int) int         { return min(size/5, leaseNamesMax) }
+func tenth(size int) int          { return size / 10 }
+func crowd(size int) int          { return size / SizeMin }
+func largeBytes(size int) int     { return 10 * size }
+func largeKilobytes(size int) int { return largeBytes(size) / 1000 }
 
 func exactly(n int) func(int) int { return func(int) int { return n } }
 
@@ -122,6 +123,8 @@ func setLarge(e *Env) {
 	}
 	e.call("SET", "large", text(newTag, n), "PX", hour)
 }
+
+func getLarge(e *Env) int { return figure(e.do("GET large")) / 1000 }
 
 // listAndWrite lists ten keys and writes one, in an interactive transaction.
 func listAndWrite(e *Env) int {

@@ -4,13 +4,13 @@ import "slices"
 
 // The units of the jobs.
 const (
-	perCall    = "call"
-	perKey     = "key"
-	perChange  = "change"
-	perElement = "element"
-	perClient  = "client"
-	perCycle   = "cycle"
-	perByte    = "byte"
+	perCall     = "call"
+	perKey      = "key"
+	perChange   = "change"
+	perElement  = "element"
+	perClient   = "client"
+	perCycle    = "cycle"
+	perKilobyte = "kB"
 )
 
 // DataSets holds all jobs. A job that deletes the contents of its data set is the last one there.
@@ -62,8 +62,8 @@ var replacedJobs = []Job{
 	each("client-go-list", perKey, all, goClient(goList)).etcd(etcdListing("k/", "", newTag)),
 	each("client-python-list", perKey, all, python(0)).after(findPython),
 	each("client-node-list", perKey, all, node(0)).after(installNode),
-	call("generic-list-after-flush", 1, reply("FLUSHALL ASYNC; SET one 1; KPREFIX o", 1)).
-		redisWith(reply("FLUSHALL ASYNC; SET one 1; KEYS o*")).once().foreground(),
+	call("generic-list-after-flush", 1, reply("FLUSHALL ASYNC; SET k/one 1; KPREFIX k/ LIMIT 10", 1)).
+		redisWith(reply("FLUSHALL ASYNC; SET k/one 1; KEYS k/*")).once().foreground(),
 }
 
 var deletedJobs = []Job{
@@ -151,7 +151,7 @@ var largeValueJobs = []Job{
 	call("generic-expire-large", 1, reply("PEXPIRE large "+hour)).after(setLarge).redis(),
 	each("strings-strlen-large", perCall, largeBytes, reply("STRLEN large")).after(setLarge).redis(),
 	call("strings-getrange-large", 1, matches("GETRANGE large 0 9", newTag)).after(setLarge).redis(),
-	each("strings-get-large", perByte, largeBytes, reply("GET large")).after(setLarge).redis(),
+	each("strings-get-large", perKilobyte, largeKilobytes, getLarge).after(setLarge).redis(),
 	// The second bit of every lower-case letter is set.
 	call("bitmap-getbit-large", 1, reply("GETBIT large 1")).after(setLarge).redis(),
 	call("bitmap-setbit-large", 1, reply("SETBIT large 1 0; SETBIT large 1 1; GETBIT large 1")).after(setLarge).redis(),
