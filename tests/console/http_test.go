@@ -330,6 +330,25 @@ func TestHistoryOfLargeValues(t *testing.T) {
 	v.expect("/ui/keys/key?name=large", 200, "too large to compare", "so the whole value is shown", "created", "!Older versions")
 }
 
+func TestLargerValuesAreComparedOnRequest(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	v.do("SET", "k", "removed-line\n"+strings.Repeat("x\n", 20_000))
+	v.do("SET", "k", strings.Repeat("x\n", 20_000))
+	v.expect("/ui/keys/key?name=k", 200, "Compare larger values", "!removed-line")
+	v.expect("/ui/keys/key?name=k&large=1", 200, "!Compare larger values", "removed-line")
+}
+
+func TestLeasePageCountsItsOwnNames(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	lease := v.do("LEASE", "GRANT", "600000").Text
+	for i := range 150 {
+		v.do("KSET", fmt.Sprint("k", i), "v", "LEASE", lease)
+	}
+	v.expect("/ui/locks/lease?id="+lease, 200, "0 locks on this page", "!150 keys")
+}
+
 func TestStreamPage(t *testing.T) {
 	t.Parallel()
 	v := start(t).visit()

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,8 +14,9 @@ const (
 	versionsShown = 10
 	// diffLinesMax limits the lines that the page shows of one difference.
 	diffLinesMax = 60
-	// diffBytesMax is the size of the largest values that are compared.
-	diffBytesMax = 256 << 10
+	// Values of up to diffBytesUsual are compared with each update of the page, and up to diffBytesMax on request.
+	diffBytesUsual = 32 << 10
+	diffBytesMax   = 256 << 10
 )
 
 type keyDetail struct {
@@ -24,6 +26,8 @@ type keyDetail struct {
 	Value   value
 	History section[[]version]
 	Older   int64 // the parameter "before" of the next page of versions, or 0
+	// OffersLarge is set if the parameter "large" may compare more versions.
+	OffersLarge bool
 }
 
 // version is a revision of a key with its difference to the one before.
@@ -76,12 +80,16 @@ func keyPage(r *request) (any, error) {
 
 // readHistory returns an error only if it would affect the value too.
 func (r *request) readHistory(d *keyDetail) error {
+	bytesMax := diffBytesUsual
+	if r.Param("large") != "" {
+		bytesMax = diffBytesMax
+	}
 	// The last version of a reply is only compared with. Below cluster version 10, the server refuses MAXBYTES,
 	// and large values need a smaller page.
 	for attempt, count := range []int{versionsShown + 1, versionsShown + 1, 2} {
 		args := []string{"KHISTORY", d.Name, "COUNT", strconv.Itoa(count)}
 		if attempt == 0 {
-			args = append(args, "MAXBYTES", strconv.Itoa(diffBytesMax))
+			args = append(args, "MAXBYTES", strconv.Itoa(bytesMax))
 		}
 		if before := r.Param("before"); before != "" {
 			args = append(args, "BEFORE", before)
@@ -92,6 +100,7 @@ func (r *request) readHistory(d *keyDetail) error {
 			for i, v := range firstN(versions, count-1) {
 				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1)))
 			}
+			d.OffersLarge = attempt == 0 && bytesMax < diffBytesMax && slices.ContainsFunc(versions, func(v reply) bool { return !hasValue(v) })
 			if len(versions) == count {
 				d.Older = versions[count-2].at(0).Int
 			}
@@ -106,10 +115,12 @@ func (r *request) readHistory(d *keyDetail) error {
 
 const sameValueNote = "The value is the same as before."
 
+// hasValue reports whether an entry of KHISTORY includes its value, which is nil for a deletion.
+func hasValue(entry reply) bool { return len(entry.Parts) > 2 }
+
 // newVersion compares two entries of KHISTORY. older is nil if there is none.
 func newVersion(entry, older reply) version {
 	v := version{Revision: entry.at(0).Int, Timestamp: entry.at(1).Int, Time: timeOf(entry.at(1).Int), Change: "changed"}
-	hasValue := func(e reply) bool { return len(e.Parts) > 2 }
 	switch {
 	case hasValue(entry) && entry.at(2).Nil():
 		v.Change = "deleted"

@@ -14,12 +14,14 @@ type leaseDetail struct {
 	reply // of LEASE INFO
 	Names []reply
 	Next  string
+	// Keys and Locks count the Names, because counts for the whole lease would read all of its names.
+	Keys, Locks int64
 }
 
 func leasePage(r *request) (any, error) {
 	id := r.Param("id")
 	r.Title, r.AsOf = "Lease "+id, ""
-	info, err := r.do("LEASE", "INFO", id)
+	info, err := r.do("LEASE", "INFO", id, "NOCOUNTS")
 	if err != nil {
 		return nil, err
 	}
@@ -36,5 +38,13 @@ func leasePage(r *request) (any, error) {
 		return nil, err
 	}
 	r.live()
-	return &leaseDetail{info, names.at(1).list(), names.at(0).Text}, nil
+	d := &leaseDetail{reply: info, Names: names.at(1).list(), Next: names.at(0).Text}
+	for _, n := range d.Names {
+		if n.TextOf("type") == "key" {
+			d.Keys++
+		} else {
+			d.Locks++
+		}
+	}
+	return d, nil
 }
