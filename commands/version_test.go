@@ -39,6 +39,7 @@ func TestLongStringAtBothVersions(t *testing.T) {
 	c.do(t, "SET short "+strings.Repeat("x", 44))
 	c.do(t, "RPUSH list a")
 	for line, want := range map[string]string{
+		"GETRANGE k -2 -1": "$2\r\n11", "GETRANGE list 0 1": "-WRONGTYPE", "GETRANGE nosuch 0 1": "$0\r\n",
 		"STRLEN k": ":2000", `SETRANGE k 5 ""`: ":2000", "STRLEN nosuch": ":0", "STRLEN list": "-WRONGTYPE", "MEMORY USAGE k": ":2129",
 		"OBJECT ENCODING k": "$3\r\nraw", "OBJECT ENCODING short": "$6\r\nembstr", "OBJECT REFCOUNT k": ":1",
 	} {

@@ -83,10 +83,11 @@ func (a *At) Get(n op.Name) (Record, bool, error) {
 	return a.evaluate(n, s)
 }
 
-// GetPart is Get for a caller that needs only the bytes first to last of the value. If one chunk holds
-// them, the Value is that chunk, which begins at offset.
-func (a *At) GetPart(n op.Name, first, last uint64) (_ Record, offset uint64, live bool, err error) {
+// GetPart is Get for a caller that needs only the bytes first to last of the value, which part derives from the value's
+// size. If one chunk holds them, the Value is that chunk, which begins at offset.
+func (a *At) GetPart(n op.Name, part func(size int) (first, last uint64)) (_ Record, offset uint64, live bool, err error) {
 	s, err := a.version(n)
+	first, last := part(len(s.Value) + int(s.chunks))
 	if err == nil && first < s.chunks && first/chunkBytes == last/chunkBytes {
 		offset = first - first%chunkBytes
 		s.Value, err = readChunk(a.r, n, s.TS, uint16(first/chunkBytes))

@@ -352,7 +352,7 @@ func TestGetPart(t *testing.T) {
 		{"small", 0, 0, "1 from 0"},
 	} {
 		f.equal(fmt.Sprint(c), f.read(func(r mvcc.Reader, got *collector) error {
-			rec, offset, _, err := mvcc.NewAt(r, 10).GetPart(key(c.name), c.first, c.last)
+			rec, offset, _, err := mvcc.NewAt(r, 10).GetPart(key(c.name), func(int) (uint64, uint64) { return c.first, c.last })
 			got.add(shorten(rec.Value), " from ", offset)
 			return err
 		}), c.want)

@@ -95,28 +95,14 @@ func stringLengthRequest(p *command.Parser, key []byte) command.Request {
 }
 
 func parseGetRange(p *command.Parser) command.Request {
-	key, start, end := p.Lookup(), p.Int(), p.Int()
-	return command.One(&op.Get{Key: key}, func(w *resp.Writer, a command.ReplyInput) {
-		w.Bulk(subrange(a.First().Value, start, end))
+	o := &op.StringRange{Key: p.Lookup(), Start: p.Int(), End: p.Int()}
+	if p.Backend.ClusterVersion() >= op.V10 {
+		return command.One(o, func(w *resp.Writer, a command.ReplyInput) { w.Bulk(a.First().Value) })
+	}
+	return command.One(&op.Get{Key: o.Key}, func(w *resp.Writer, a command.ReplyInput) {
+		from, to := o.Bounds(len(a.First().Value))
+		w.Bulk(a.First().Value[from:to])
 	})
-}
-
-// subrange returns v from start to end inclusive. Negative offsets count from the end.
-func subrange(v []byte, start, end int64) []byte {
-	n := int64(len(v))
-	if start < 0 && end < 0 && start > end {
-		return nil
-	}
-	if start < 0 {
-		start = max(start+n, 0)
-	}
-	if end < 0 {
-		end = max(end+n, 0)
-	}
-	if end = min(end, n-1); start > end {
-		return nil
-	}
-	return v[start : end+1]
 }
 
 func parseMGet(p *command.Parser) command.Request {

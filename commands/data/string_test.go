@@ -3,10 +3,16 @@ package data
 import (
 	"math"
 	"testing"
+
+	"kahuna/internal/op"
 )
 
 func TestSubrange(t *testing.T) {
 	v := []byte("0123456789")
+	subrange := func(v []byte, start, end int64) []byte {
+		from, to := (&op.StringRange{Start: start, End: end}).Bounds(len(v))
+		return v[from:to]
+	}
 	for _, c := range []struct {
 		start, end int64
 		want       string

@@ -19,6 +19,7 @@ const (
 	KindGetRaw        Kind = 71
 	KindAbsent        Kind = 72
 	KindStringLength  Kind = 73
+	KindStringRange   Kind = 82
 )
 
 func init() {
@@ -33,6 +34,7 @@ func init() {
 	register[Get](Info{Flags: PointRead | ReplicaRead})
 	register[GetRaw](Info{Flags: PointRead})
 	register[StringLength](Info{Flags: PointRead | ReplicaRead, MinVersion: V10})
+	register[StringRange](Info{Flags: PointRead | ReplicaRead, MinVersion: V10})
 	register[Absent](Info{Flags: Precondition})
 	register[History](Info{Flags: Standalone})
 	register[HistoryBefore](Info{Flags: Standalone})
@@ -254,6 +256,33 @@ type StringLength struct {
 func (*StringLength) Kind() Kind     { return KindStringLength }
 func (o *StringLength) Target() Name { return Key(o.Key) }
 func (o *StringLength) size() int    { return headBytes + nameSize(o.Target()) }
+
+// StringRange reads the bytes Start to End of a string. Negative offsets count from the end. Result: Found and Value.
+type StringRange struct {
+	read
+	Key        []byte
+	Start, End int64
+}
+
+func (*StringRange) Kind() Kind     { return KindStringRange }
+func (o *StringRange) Target() Name { return Key(o.Key) }
+func (o *StringRange) size() int    { return headBytes + nameSize(o.Target()) }
+
+// Bounds returns the selected part [from, to) of a string of n bytes.
+func (o *StringRange) Bounds(n int) (from, to int) {
+	start, end := o.Start, o.End
+	if start < 0 && end < 0 && start > end {
+		return 0, 0
+	}
+	if start < 0 {
+		start = max(start+int64(n), 0)
+	}
+	if end < 0 {
+		end = max(end+int64(n), 0)
+	}
+	end = min(end, int64(n)-1)
+	return int(min(start, end+1)), int(end + 1)
+}
 
 // History lists the revisions of a key, newest first. Result: Items, where a deletion has Deleted
 // set.

@@ -92,10 +92,11 @@ func (w *twins) draw(keys []string, alone bool) {
 			&op.Delete{Key: key},
 			&op.Set{Key: key, Value: []byte(longString)},
 			&op.StringLength{Key: key},
+			&op.StringRange{Key: key, Start: 2, End: -2},
 			&op.GetRaw{Key: key},
 			&op.ListPush{Key: key, Elements: [][]byte{make([]byte, 3000), make([]byte, 3000), fmt.Append(nil, len(w.ops))}},
 			&op.ListPop{Key: key, Left: true, Count: 1},
-		}[w.rng.IntN(11)]
+		}[w.rng.IntN(12)]
 		if alone || o.Target().Space != op.SpaceLock && !op.Is(o, op.Standalone) {
 			w.ops = append(w.ops, o)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/op"
 	"kahuna/mvcc"
+	"kahuna/mvcc/storetest"
 )
 
 // sizeReader counts the bytes that point reads return.
@@ -87,6 +88,25 @@ func TestReadsWithoutTheValue(t *testing.T) {
 	r.flushDatabase0()
 	for _, at := range append(times, r.now) {
 		r.expectSameWithoutValue(at, []byte("k"))
+	}
+}
+
+func TestRangeOfAStringReadsOneChunk(t *testing.T) {
+	const chunk = 512 << 10
+	storetest.AllowLargeBatches(t)
+	r, key, value := replicaAt(t, op.V10), []byte("k"), make([]byte, 2*chunk+10)
+	for i := range value {
+		value[i] = byte(i % 251)
+	}
+	r.one(&op.Set{Key: key, Value: value})
+	for _, c := range []struct{ start, end, from, to, chunks int }{
+		{0, 9, 0, 10, 1}, {chunk, chunk + 1, chunk, chunk + 2, 1}, {-3, -1, len(value) - 3, len(value), 1}, {chunk + 5, chunk, 0, 0, 1},
+		{chunk - 1, chunk, chunk - 1, chunk + 1, 3}, {0, -1, 0, len(value), 3}, {len(value), -1, 0, 0, 3},
+	} {
+		res, loaded := r.readSized(r.now, &op.StringRange{Key: key, Start: int64(c.start), End: int64(c.end)})
+		if !res.Found || string(res.Value) != string(value[c.from:c.to]) || loaded > c.chunks*chunk+100 {
+			t.Errorf("%+v: got %d bytes, and loaded %d", c, len(res.Value), loaded)
+		}
 	}
 }
 

@@ -69,7 +69,7 @@ func BitFieldRead(v mvcc.View, o *op.BitFieldRead) (op.Result, error) {
 			first, last = min(first, a.Offset/8), max(last, (a.Offset+uint64(a.Width)-1)/8)
 		}
 		get = func(n op.Name) (cur mvcc.Record, found bool, err error) {
-			cur, skipped, found, err = at.GetPart(n, first, last)
+			cur, skipped, found, err = at.GetPart(n, func(int) (uint64, uint64) { return first, last })
 			return cur, found, err
 		}
 	}

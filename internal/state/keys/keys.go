@@ -60,6 +60,8 @@ func Run(v mvcc.View, o op.Op) (res op.Result, handled bool, err error) {
 		res, err = GetRaw(v, o)
 	case *op.StringLength:
 		res, err = stringLength(v, o)
+	case *op.StringRange:
+		res, err = stringRange(v, o)
 	case *op.Absent:
 		res, err = absent(v, o)
 	default:
@@ -109,6 +111,30 @@ func stringLength(v mvcc.View, o *op.StringLength) (op.Result, error) {
 		return op.Result{Status: op.WrongType}, nil
 	}
 	return op.Result{Found: found, Int: int64(cur.ValueBytes())}, err
+}
+
+// stringRange reads only the chunk that holds the range, if the view can do that.
+func stringRange(v mvcc.View, o *op.StringRange) (_ op.Result, err error) {
+	var cur mvcc.Record
+	var found bool
+	var from, to int
+	var skipped uint64
+	if at, ok := v.(*mvcc.At); ok {
+		cur, skipped, found, err = at.GetPart(o.Target(), func(size int) (first, last uint64) {
+			from, to = o.Bounds(size)
+			return uint64(from), uint64(max(from, to-1))
+		})
+	} else {
+		cur, found, err = v.Get(o.Target())
+		from, to = o.Bounds(len(cur.Value))
+	}
+	switch {
+	case err != nil || !found:
+		return op.Result{}, err
+	case cur.Type != op.TypeString:
+		return op.Result{Status: op.WrongType}, nil
+	}
+	return op.Result{Found: true, Value: bytes.Clone(cur.Value[from-int(skipped) : to-int(skipped)])}, nil
 }
 
 // GetRaw reads the current version of a key of any type. It ignores AtRev.
