@@ -61,7 +61,8 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 			return false, false
 		}
 		last = append(last[:0], n.Key...)
-		yes = mine(n) && !(o.After && bytes.Equal(n.Key, o.Start)) && matches(n.Key)
+		excluded := o.After && bytes.Equal(n.Key, o.Start)
+		yes = mine(n) && !excluded && matches(n.Key)
 		if yes {
 			read++
 		}

@@ -85,12 +85,9 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		if o.AtRev > 0 {
 			return lookRevision(v, o)
 		}
-		v.OmitStringsAbove(o.StringBytesMax)
-		if !o.Values {
-			v.OmitStringsAbove(1)
-		}
+		omitStrings(v, o.Values, o.StringBytesMax)
 	case *op.StringLength:
-		v.OmitStringsAbove(1)
+		omitStrings(v, false, 0)
 	case *op.History:
 		return history(v, o, math.MaxUint64)
 	case *op.HistoryBefore:
@@ -145,11 +142,16 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 	return runOn(v, o)
 }
 
-func version(v *mvcc.At, o *op.Version) (op.Result, error) {
-	v.OmitStringsAbove(o.StringBytesMax)
-	if !o.Full {
-		v.OmitStringsAbove(1)
+// omitStrings makes a view leave out the strings above bytesMax, or nearly all if the read returns no values.
+func omitStrings(v *mvcc.At, values bool, bytesMax uint32) {
+	if !values {
+		bytesMax = 1
 	}
+	v.OmitStringsAbove(bytesMax)
+}
+
+func version(v *mvcc.At, o *op.Version) (op.Result, error) {
+	omitStrings(v, o.Full, o.StringBytesMax)
 	seen, rec, err := v.Seen(o.Name)
 	if err != nil {
 		return op.Result{}, err

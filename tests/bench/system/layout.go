@@ -142,7 +142,8 @@ func parseClusterInfo(info string) (led []int, pending string) {
 
 // parsePartition converts an entry of PARTITION LIST.
 func parsePartition(entry resp.Value, leaders map[int]int) (p Partition, err error) {
-	if p.ID, err = strconv.Atoi(entry.Field("id").Text); err != nil {
+	p.ID, err = strconv.Atoi(entry.Field("id").Text)
+	if err != nil {
 		return p, fmt.Errorf("PARTITION LIST returned an invalid id: %w", err)
 	}
 	p.Leader = noLeader
