@@ -121,3 +121,12 @@ func TestIndexBuilder(t *testing.T) {
 		f.equal(fmt.Sprint("keys added since ", at), fmt.Sprint(added), want)
 	}
 }
+
+// The cache may be ahead of the reader, which then lacks the chunks of a cached record.
+func TestVersionAtTakesOnlyWholeCachedRecords(t *testing.T) {
+	f := newFixture(t).write(5, "small=1 large="+large)
+	for name, want := range map[string]string{"small": "true <nil>", "large": "false <nil>"} {
+		_, found, err := mvcc.VersionAt(memory{}, key(name), 5, f.current(name))
+		f.equal(name, fmt.Sprint(found, err), want)
+	}
+}

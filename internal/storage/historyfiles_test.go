@@ -531,6 +531,11 @@ func TestReadersOfFiledVersions(t *testing.T) {
 		if want := []string{"b", "c", "unfiled", "unfiled", "c", "b", "unfiled", ""}; !slices.Equal(got, want) {
 			t.Errorf("the scans find %q, want %q", got, want)
 		}
+		for text, want := range map[string]string{"a": "", "b": "b", "d": ""} {
+			if value, err := v.FiledAt(AppendHistory(nil, name(text), 1)); string(TrimFiled(value)) != want || err != nil {
+				t.Errorf("the lookup of %s finds %q, want %q (%v)", text, value, want, err)
+			}
+		}
 		shares := 0
 		must(t, v.MeasureFiled(func(op.Timestamp, int64) { shares++ }))
 		if shares != 2 {

@@ -187,6 +187,23 @@ func TestRangeReadsCostWhatTheyReturn(t *testing.T) {
 	}
 }
 
+// The change index tells the keys since a flush only to reads after that flush, and only if it reaches back to it.
+func TestScanAroundAFlush(t *testing.T) {
+	r := replicaAt(t, op.Newest)
+	r.buildChangeIndex(func() {})
+	r.setMany("old", 300)
+	before := r.now
+	r.now = r.now.Add(2)
+	r.flushDatabase0()
+	r.setMany("new", 10)
+	r.now = r.now.Add(2)
+	scan := &op.Scan{Space: op.SpaceKey, Limit: 1000}
+	expectEqual(t, "before the flush", len(r.readAsOf(before, scan).Items), 300)
+	_, err := r.store.ChangeIndex().Trim(r.now)
+	r.must(err)
+	expectEqual(t, "with a trimmed index", len(r.readAsOf(r.now, scan).Items), 10)
+}
+
 // A listing of replaced keys needs one lookup for each, and a missed change that is cached needs none.
 func TestReadsOfThePastTakeOneLookup(t *testing.T) {
 	const keys = 200
