@@ -18,10 +18,12 @@ const (
 	FewSlots = 8
 	// listSeenMax limits the number of index entries that one page examines.
 	listSeenMax = 10_000
-	// During a flush, a page gives up the index when it has read absentFirst absent keys, and absentPerItem more for each
-	// item. A visit of the slots then costs less, because it skips those that have no key since the flush.
-	absentFirst   = 256
-	absentPerItem = 8
+	// A visit of all slots costs about as much as slotWalkReads reads by name, or less if few keys were written since a flush.
+	slotWalkReads = 1 << 16
+	// sampleReads is the least number of reads from which a page predicts its cost. It counts as missing at least
+	// missingMin items, so that a small page without any item also changes to the slots.
+	sampleReads = 1024
+	missingMin  = 32
 )
 
 // scanByName returns the first keys of a range in key order. If there may be more, Next holds the
@@ -66,7 +68,7 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 		if yes {
 			read++
 		}
-		sparse = flushing && read > absentFirst+absentPerItem*len(res.Items)
+		sparse = flushing && slotsAreCheaper(read, len(res.Items), limit)
 		return yes, !sparse
 	}
 	add := func(n op.Name, r mvcc.Record) (bool, error) {
@@ -97,6 +99,12 @@ func scanList(v *mvcc.At, o *op.Scan, mine func(op.Name) bool) (op.Result, error
 		return op.Result{}, err
 	}
 	return res, nil
+}
+
+// slotsAreCheaper reports whether a flush hides so many keys that the rest of a page would cost more by name than a visit of
+// the slots. The page has found some items in a number of reads.
+func slotsAreCheaper(reads, items, limit int) bool {
+	return reads > sampleReads && max(limit-items, missingMin)*reads/(items+1) > slotWalkReads
 }
 
 // roomFor makes room for one more item. It grows the slice faster than append, whose repeated

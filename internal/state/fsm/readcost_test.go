@@ -177,13 +177,29 @@ func TestRangeReadsCostWhatTheyReturn(t *testing.T) {
 		r.setMany("few/", 10)
 		bySlot := op.Scan{Space: op.SpaceKey, Prefix: []byte("few/"), Limit: 100}
 		byName := bySlot
-		byName.ByName = true
-		for _, o := range []op.Op{&bySlot, &byName, &op.ValidateReads{Txn: r.now, At: r.now + 1, Scans: []op.ScannedRange{*byName.Range()}}} {
+		byName.ByName, byName.Limit = true, 1000
+		validate := &op.ValidateReads{Txn: r.now, At: r.now + 1, Scans: []op.ScannedRange{*byName.Range()}}
+		// The sample takes an entry of the name index and a record for each name.
+		for o, rowsMax := range map[op.Op]int{&bySlot: 300, validate: 300, &byName: 300 + 2*sampleReads} {
 			res, rows := r.readCounted(o)
-			if _, lists := o.(*op.Scan); !res.Done || lists && len(res.Items) != 10 || rows > 700 {
+			if _, lists := o.(*op.Scan); !res.Done || lists && len(res.Items) != 10 || rows > rowsMax {
 				t.Errorf("beside %s*, %T%+v reads %d rows for %d keys", others, o, o, rows, len(res.Items))
 			}
 		}
+	}
+}
+
+// If one key in twenty was written after a flush, a page reads its own names, and does not visit the slots of all those keys.
+func TestPagesAfterAPartialRefill(t *testing.T) {
+	r := replicaAt(t, op.Newest)
+	r.buildChangeIndex(func() {})
+	r.setMany("k", 10_000)
+	r.flushDatabase0()
+	for i := 0; i < 10_000; i += 20 {
+		r.one(set(fmt.Sprint("k", i), "again"))
+	}
+	if res, rows := r.readCounted(&op.Scan{Space: op.SpaceKey, ByName: true, Limit: 100}); len(res.Items) != 100 || rows > 4400 {
+		t.Errorf("a page of %d keys reads %d rows", len(res.Items), rows)
 	}
 }
 
