@@ -49,7 +49,7 @@ func (a *At) WithoutValues() *At {
 	return a
 }
 
-// OmitStringsAbove makes reads leave out longer strings and set Record.OmittedBytes. 0 means no limit. Unlike
+// OmitStringsAbove makes reads leave out the longer strings of keys, and set Record.OmittedBytes. 0 means no limit. Unlike
 // after WithoutValues, a read fails if the value is no longer stored.
 func (a *At) OmitStringsAbove(bytes uint32) { a.stringBytesMax = bytes }
 
@@ -124,7 +124,9 @@ func (a *At) evaluate(n op.Name, s stored) (Record, bool, error) {
 	if s.lost {
 		return Record{}, false, ErrCollected
 	}
-	s.omitString(a.stringBytesMax)
+	if n.Space == op.SpaceKey { // The pages of a collection have the type of a string too.
+		s.omitString(a.stringBytesMax)
+	}
 	if err := s.loadValue(a.r, n); err != nil {
 		return Record{}, false, err
 	}

@@ -91,6 +91,21 @@ func TestReadsWithoutTheValue(t *testing.T) {
 	}
 }
 
+// The pages of a collection are stored like strings, but a limit on strings must not omit them.
+func TestLimitOnStringsSparesPages(t *testing.T) {
+	r, key := replicaAt(t, op.V10), []byte("k")
+	var fields []op.Field
+	for i := range 2000 {
+		fields = append(fields, op.Field{Name: fmt.Append(nil, i), Value: []byte("value")})
+	}
+	r.one(&op.HashSet{Key: key, Fields: fields})
+	whole, _ := r.readSized(r.now, &op.GetRaw{Key: key, Values: true})
+	limited, _ := r.readSized(r.now, &op.GetRaw{Key: key, Values: true, StringBytesMax: 44})
+	if len(whole.Value) < len(fields) || string(limited.Value) != string(whole.Value) {
+		t.Errorf("got %d of %d bytes", len(limited.Value), len(whole.Value))
+	}
+}
+
 func TestRangeOfAStringReadsOneChunk(t *testing.T) {
 	const chunk = 512 << 10
 	storetest.AllowLargeBatches(t)
