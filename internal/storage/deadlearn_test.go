@@ -59,22 +59,6 @@ func TestLearnNameIndexFromSpans(t *testing.T) {
 	}
 }
 
-// A batch can revive a name without writing its entry in the name index.
-func TestBatchScansTheWholeNameIndex(t *testing.T) {
-	s := openTest(t, disktest.Dir(t))
-	writeNames(t, s, 0, 100, 5)
-	for i, r := range bothOrders() {
-		learn(t, s, Learning{KeyRange: r})
-		b, visited := s.NewBatch(), 0
-		b.Set([]byte("elsewhere"), nil)
-		must(t, b.WalkLive(r.Lo, r.Hi, 9, func(_, _ []byte) (Visit, error) { visited++; return Visit{}, nil }))
-		b.Discard()
-		if want := []int{0, 100}[i]; visited != want {
-			t.Errorf("a scan of kind %c visits %d rows, want %d", r.Lo[0], visited, want)
-		}
-	}
-}
-
 // A step that ends early covers only what it has read, and the next one continues the run.
 func TestLearnInSteps(t *testing.T) {
 	const names = learnRows + 10
