@@ -392,6 +392,9 @@ func (m *reference) readLeases(r *request, got *resp.Reply) string {
 		return "nil"
 	}
 	keys, holds := m.attached(id)
+	if r.command == "lease info" && r.has("NOCOUNTS") {
+		return fmt.Sprintf("id %d ttl-ms %s", id, fieldText(got, "ttl-ms"))
+	}
 	if r.command == "lease info" {
 		return fmt.Sprintf("id %d ttl-ms %s keys %d locks %d", id, fieldText(got, "ttl-ms"), len(keys), len(holds))
 	}

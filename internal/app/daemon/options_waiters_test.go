@@ -82,8 +82,9 @@ func (g *optionGame) wait() {
 		g.count["joined calls"]++
 		return
 	}
-	if w != nil {
+	if w != nil { // The queue advances before the new request enters it.
 		g.dismiss(w, "nil")
+		g.serveQueues()
 	}
 	g.enqueue(r).calls = []*waitingCall{c}
 }

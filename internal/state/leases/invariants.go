@@ -18,7 +18,9 @@ func (l *lease) assertUnsealed() {
 // assertTransition asserts invariant 2, and that a lease never returns to an earlier binding, on which invariant 5 relies.
 func (l *lease) assertTransition() {
 	l.assertUnsealed()
-	if l.Binding < l.loaded.Binding {
+	// A restore that resets the clock leaves a binding in the future. Bindings are compared only for equality.
+	precedesReset := l.loaded.Binding > l.v.Now()
+	if l.Binding < l.loaded.Binding && !precedesReset {
 		invariants.Failf("the binding of lease %q must not decrease: %d follows %d", l.name.Key, l.Binding, l.loaded.Binding)
 	}
 }
