@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"strings"
 )
 
 // StreamID identifies an entry of a stream.
@@ -45,3 +46,12 @@ func (id StreamID) String() string {
 
 // streamIDBytes is an upper bound for an encoded ID.
 const streamIDBytes = 20
+
+// ParseStreamID is the inverse of String.
+func ParseStreamID(text string) (id StreamID, ok bool) {
+	milli, seq, _ := strings.Cut(text, "-")
+	var milliErr, seqErr error
+	id.Milli, milliErr = strconv.ParseUint(milli, 10, 64)
+	id.Seq, seqErr = strconv.ParseUint(seq, 10, 64)
+	return id, milliErr == nil && seqErr == nil
+}

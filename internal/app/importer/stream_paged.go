@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"kahuna/client"
+	"kahuna/internal/app/streamcopy"
 	"kahuna/internal/op"
 )
 
 // streamPager copies a large stream up to the last ID that it had at the start.
 type streamPager struct {
 	*pager
-	*stream
+	stream
 	batch      [][]string // commands that are not written yet
 	batchBytes int
 }
@@ -28,18 +29,12 @@ func (p *pager) copyStream(ctx context.Context) error {
 		return err
 	}
 	s := &streamPager{pager: p, stream: newStream(p.k.name, info)}
-	for _, c := range s.cursors {
-		if c.rank == 0 {
-			c.read = s.entryReader(ctx)
-		} else {
-			c.read = s.pendingReader(ctx, s.groups()[c.rank-1])
-		}
-	}
-	err = s.rebuild(func(commands ...[]string) error { return s.enqueue(ctx, commands) })
+	s.addLists(s.entryReader(ctx), func(group client.Reply) streamcopy.Reader { return s.pendingReader(ctx, group) })
+	err = s.Rebuild(func(commands ...[]string) error { return s.enqueue(ctx, commands) })
 	if err == nil {
 		err = s.flush(ctx)
 	}
-	p.items = s.entries
+	p.items = s.Entries
 	switch {
 	case p.k.expired(): // The stream has gone on both sides, so commands have failed.
 		return nil
@@ -49,10 +44,10 @@ func (p *pager) copyStream(ctx context.Context) error {
 	return s.checkGroups(ctx)
 }
 
-func (s *streamPager) entryReader(ctx context.Context) func(op.StreamID) ([]streamItem, error) {
+func (s *streamPager) entryReader(ctx context.Context) streamcopy.Reader {
 	r := newReader(s.c.source, s.k)
 	r.last = field(s.info, "last-generated-id").Text
-	return func(first op.StreamID) ([]streamItem, error) {
+	return func(first op.StreamID) ([]streamcopy.Item, error) {
 		entries, _, err := r.read(ctx, first.String())
 		return s.additions(entries), err
 	}
@@ -61,7 +56,7 @@ func (s *streamPager) entryReader(ctx context.Context) func(op.StreamID) ([]stre
 // pendingBytes is the size of a pending entry in a reply, without the name of its consumer.
 const pendingBytes = 128
 
-func (s *streamPager) pendingReader(ctx context.Context, group client.Reply) func(op.StreamID) ([]streamItem, error) {
+func (s *streamPager) pendingReader(ctx context.Context, group client.Reply) streamcopy.Reader {
 	const countMin = 16
 	longest := 0
 	for _, consumer := range field(group, "consumers").Parts {
@@ -69,8 +64,8 @@ func (s *streamPager) pendingReader(ctx context.Context, group client.Reply) fun
 	}
 	fitting := max(int(s.c.source.replyBytes())/(pendingBytes+longest), 1)
 	count := min(max(pageElementsMax/len(s.groups()), countMin), fitting)
-	return func(first op.StreamID) ([]streamItem, error) {
-		pending, err := s.c.source.ask(ctx, "XPENDING", s.name, field(group, "name").Text, first.String(),
+	return func(first op.StreamID) ([]streamcopy.Item, error) {
+		pending, err := s.c.source.ask(ctx, "XPENDING", s.Name, field(group, "name").Text, first.String(),
 			field(s.info, "last-generated-id").Text, strconv.Itoa(count))
 		refused, isRefused := errors.AsType[*refusedError](err)
 		if isRefused && strings.HasPrefix(refused.text, "NOGROUP") {
@@ -117,7 +112,7 @@ func (s *streamPager) flush(ctx context.Context) error {
 // checkGroups returns errChanged if a group has read or acknowledged entries since the start. Redis
 // does not report that to WATCH.
 func (s *streamPager) checkGroups(ctx context.Context) error {
-	now, err := s.c.source.ask(ctx, "XINFO", "GROUPS", s.name)
+	now, err := s.c.source.ask(ctx, "XINFO", "GROUPS", s.Name)
 	if err != nil {
 		return err
 	}
