@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/internal/base/glob"
 )
 
 const (
@@ -71,8 +73,6 @@ func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row f
 	return list, err
 }
 
-var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
-
 // searchPattern returns the pattern for names that begin with prefix and then contain search, in
 // which * is a wildcard. It returns "" if all names match.
 func searchPattern(prefix, search string) string {
@@ -81,7 +81,7 @@ func searchPattern(prefix, search string) string {
 	}
 	parts := strings.Split(search, "*")
 	for i, part := range parts {
-		parts[i] = globEscaper.Replace(part)
+		parts[i] = glob.Quote(part)
 	}
-	return globEscaper.Replace(prefix) + "*" + strings.Join(parts, "*") + "*"
+	return glob.Quote(prefix) + "*" + strings.Join(parts, "*") + "*"
 }

@@ -162,3 +162,8 @@ func class(pattern []byte, p int, c byte) (next int, ok bool) {
 	}
 	return p, hit != not
 }
+
+var quoter = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+
+// Quote returns the pattern that matches only a text.
+func Quote(text string) string { return quoter.Replace(text) }
