@@ -1,10 +1,8 @@
 package e2e
 
 import (
-	"bufio"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -54,58 +52,74 @@ func TestDocumentedUndo(t *testing.T) {
 	}
 }
 
-func TestDocumentedExportAndImport(t *testing.T) {
+// TestDocumentedSettingsInGit follows the guide through review, apply, a manual change, rollback and promotion.
+func TestDocumentedSettingsInGit(t *testing.T) {
+	longtest.Need(t, "git", "jq")
 	s, sh := exportShell(t)
 	c := connect(t, s.Listen)
-	says := func(block string, want ...string) {
+	begin, apply := docrun.Blocks(t, exportPage, "Keep settings in git", 2), docrun.Blocks(t, exportPage, "Review and apply", 2)
+	rollBack, promote := docrun.Blocks(t, exportPage, "Roll back", 2), docrun.Blocks(t, exportPage, "Promote", 2)
+	says := func(block string, wantCode int, want string) {
 		t.Helper()
-		out := sh.Run(block)
-		for _, part := range want {
-			if !strings.Contains(out, part) {
-				t.Errorf("%s\nprints %q, want %q", block, out, part)
-			}
+		out := sh.Run("(" + block + ") && echo exit 0 || echo exit $?")
+		if !strings.Contains(out, want) || !strings.HasSuffix(out, fmt.Sprintln("exit", wantCode)) {
+			t.Fatalf("%s\nprints %q, want %q and exit %d", block, out, want, wantCode)
 		}
 	}
-	git := docrun.Blocks(t, exportPage, "Keep settings in git", 3)
-	if err := os.WriteFile(filepath.Join(sh.Dir, "config.jsonl"), []byte(git[1]), 0o600); err != nil {
-		t.Fatal(err)
+	has := func(prefix, want string) {
+		t.Helper()
+		if got := sh.Run("kahuna kv export " + prefix + " 2>/dev/null"); got != want {
+			t.Fatalf("the export is\n%swant\n%s", got, want)
+		}
 	}
-	says(git[2], "create\tconfig/db\n", "3 to create", "3 created")
-	sh.Run("rm config.jsonl\n" + git[0])
-	if got := sh.Run("cat config.jsonl"); got != git[1] {
-		t.Errorf("the export is\n%s", got)
+	write := func(content string) {
+		if err := os.WriteFile(filepath.Join(sh.Dir, "config.jsonl"), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
+	first := begin[1]
+	second := strings.NewReplacer("green", "blue", "config/motd", "config/note").Replace(first)
+	write(first)
+	sh.Run("kahuna kv import config.jsonl; rm config.jsonl; git init -q; git config user.name test; git config user.email test@example.com")
+	sh.Run(begin[0])
+	says(apply[0], 0, "3 unchanged")
+	sh.Replace = []string{"-10m", do(t, c, "TIMESTAMP").String()}
+
+	write(second)
+	says(apply[0], 1, "-green\n+blue\n")
+	sh.Run("git commit -am change")
+	expect(t, c, `+"OK"`, "SET", "config/color", "manual")
+	says(apply[1], 1, `"config/color"`)
+	has("config/", strings.Replace(first, "green", "manual", 1))
+	expect(t, c, `+"OK"`, "SET", "config/color", "green")
+	says(apply[1], 0, "1 created, 1 changed, 1 deleted")
+	has("config/", second)
+
+	says(promote[1], 0, "1 created")
+	says(promote[0], 0, "2 created, 0 changed, 0 deleted, 1 unchanged")
+	has("prod/", strings.ReplaceAll(second, "config/", "prod/"))
+
+	says(rollBack[0]+apply[1], 0, "1 created, 1 changed, 1 deleted")
+	has("config/", first)
+	expect(t, c, `+"OK"`, "MSET", "config/color", "bad", "config/new", "bad")
+	says(rollBack[1], 0, "0 created, 1 changed, 1 deleted")
+	has("config/", first)
+}
+
+func TestDocumentedCopies(t *testing.T) {
+	s, sh := exportShell(t)
+	c := connect(t, s.Listen)
+	expect(t, c, `+"OK"`, "SET", "config/color", "red")
+	expect(t, c, "1", "SEQNEXT", "config/order")
 
 	// The stand-ins for etcdctl and consul print one key each.
-	sh.Replace = []string{"-10m", do(t, c, "TIMESTAMP").String(), "--addr staging:6379", "--db 1",
+	sh.Replace = []string{"--addr staging:6379", "--db 1",
 		"etcdctl get --prefix config/ -w json", `echo '{"header":{},"kvs":[{"key":"ZXRjZA==","value":"MQ=="}],"count":1}'`,
 		"consul kv export config/", `echo '[{"key":"consul","flags":0,"value":"Mg=="}]'`}
-	expect(t, c, "1", "DEL", "config/db")
-	expect(t, c, `+"OK"`, "SET", "config/color", "red")
-	says(docrun.Blocks(t, exportPage, "Go back to an earlier time", 1)[0], "1 created, 1 changed, 1 unchanged")
-	says(docrun.Blocks(t, exportPage, "Copy keys to another cluster", 1)[0], "3 created")
+	sh.Run(docrun.Blocks(t, exportPage, "Copy keys to another cluster", 1)[0])
+	if got := sh.Run("kahuna kv get --db 1 config/color; kahuna seq next --db 1 config/order"); got != "red\n2\n" {
+		t.Errorf("the copy has %q", got)
+	}
 	sh.Run(strings.Join(docrun.Blocks(t, exportPage, "Move in from etcd or Consul", 2), ""))
 	expect(t, c, `[$"1" $"2"]`, "MGET", "etcd", "consul")
-
-	words := strings.Fields(docrun.Blocks(t, exportPage, "Follow settings from a script", 1)[0])
-	watch := exec.CommandContext(t.Context(), program, append(words[1:], "--addr", s.Listen, "--count", "1")...)
-	pipe, err := watch.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := watch.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var lines []string
-	for in := bufio.NewScanner(pipe); in.Scan(); {
-		if lines = append(lines, in.Text()); len(lines) == 1 {
-			expect(t, c, `+"OK"`, "SET", "config/color", "blue")
-		}
-	}
-	if err := watch.Wait(); err != nil || len(lines) != 4 {
-		t.Fatalf("the watch ends with %v after %q", err, lines)
-	}
-	if !strings.Contains(lines[2], `"initial":true`) || !strings.Contains(lines[3], `"value":"blue"`) {
-		t.Errorf("the watch prints %q", lines)
-	}
 }

@@ -17,9 +17,9 @@ import (
 	"kahuna/internal/op"
 )
 
-const kvExportHelp = `Writes strings, hashes, lists, sets and sorted sets with their expiry times, as sorted lines of JSON that
-kahuna kv import reads. Streams and keys on a lease are left out, and counted on standard error. The exit code is 1
-if the history lacks the value of a key, or if the output cannot be written. --timeout applies to each request.`
+const kvExportHelp = `Writes keys of all types with their expiry times, and sequences, as sorted lines of JSON that kahuna kv import reads.
+Keys on a lease are left out, and counted on standard error. The exit code is 1 if the history lacks the value of
+a key, and the import of that file then fails too. --timeout applies to each request.`
 
 func kvExportCommand() *cli.Command {
 	command := callCommand("export", "[PREFIX]", "write the keys with a prefix to standard output, from one snapshot", 0, 1, kvExport,
@@ -72,12 +72,16 @@ func kvExport(c *session) error {
 	if err != nil {
 		return explainExport(err)
 	}
-	fmt.Fprintf(c.log, "exported %s as of timestamp %d\n", text.Count(report.Written, "key"), o.At)
+	exported := text.Count(report.Written, "key")
+	if report.Sequences > 0 {
+		exported = text.Count(report.Sequences, "sequence") + ", and " + exported
+	}
+	fmt.Fprintf(c.log, "exported %s as of timestamp %d\n", exported, o.At)
 	c.logTally("left out %s on a lease", "key", report.Leased)
-	c.logTally("left out %s", "stream", report.Streams)
+	c.logTally("left out %s with NOREV, whose old value the history does not keep", "key", report.Lost)
 	c.logTally("wrote the last value of %s that had several deletions", "key", report.DeletedAgain)
-	if report.Lost.Count > 0 {
-		return exit.With(exit.No, errors.New(describeTally("left out %s with NOREV, whose old value the history does not keep", "key", report.Lost)))
+	if report.Missing > 0 {
+		return exit.With(exit.No, fmt.Errorf("the export lacks %s", text.Count(report.Missing, "key")))
 	}
 	return nil
 }
@@ -103,6 +107,8 @@ func explainExport(err error) error {
 	advice := ""
 	if errors.Is(err, client.ErrCollected) {
 		advice = "\nchoose a later time; a user who may run SNAPSHOT keeps the history during the export"
+	} else if strings.HasSuffix(err.Error(), "'begin' command") {
+		advice = "\na stream or a collection above 4 MiB needs the permissions +begin +rollback"
 	}
 	return exit.With(code, fmt.Errorf("the export is incomplete: %w%s", err, advice))
 }

@@ -56,48 +56,55 @@ func tempFile(t *testing.T, content string) string {
 }
 
 // runUndo runs the command of a deletion's message in a shell that has no variables but env.
-func runUndo(t *testing.T, log string, env ...string) {
+func runUndo(t *testing.T, log string, wantCode int, env ...string) {
 	t.Helper()
 	_, rest, _ := strings.Cut(log, "run:\n")
 	line, _, _ := strings.Cut(rest, "\n")
-	shell := exec.Command("bash", "-o", "pipefail", "-c", `kahuna() { "$0" "$@"; }; `+line, os.Args[0])
+	shell := exec.Command("bash", "-c", `kahuna() { "$0" "$@"; }; `+line, os.Args[0])
 	shell.Env = append(env, asProgram+"=1")
-	if out, err := shell.CombinedOutput(); err != nil {
+	if out, err := shell.CombinedOutput(); shell.ProcessState.ExitCode() != wantCode {
 		t.Fatalf("%q: %v: %s", log, err, out)
 	}
 }
 
+// The first and last lines of an export.
+const (
+	exportHead     = `{"kahuna-export":1}` + "\n"
+	exportTail     = `{"kahuna-export-end":true}` + "\n"
+	incompleteTail = `{"kahuna-export-end":true,"missing":1}` + "\n"
+)
+
 func TestExportAndImportCommands(t *testing.T) {
 	s := startKV(t)
-	const head, tail = `{"kahuna-export":1}` + "\n", `{"kahuna-export-end":true}` + "\n"
 	const line = `{"key":"a\u001b\n","value":"1"}` + "\n"
-	valid := tempFile(t, head+line+`{"key":"old","value":"1","expires":"2026-01-01T00:00:00Z"}`+tail)
+	valid := tempFile(t, exportHead+line+`{"key":"old","value":"1","expires":"2026-01-01T00:00:00Z"}`+exportTail)
 	s.output("cli ACL SETUSER reader on >pw ~* +@read")
 	const reader = " --user reader --password pw"
 
-	s.expect("kv import "+tempFile(t, head+line), exit.Refused, "", "line 2: the file is cut off")
+	s.expect("kv import "+tempFile(t, exportHead+line), exit.Refused, "", "line 2: the file is cut off")
 	s.expect("kv import "+valid+".missing", exit.Usage, "", "no such file")
 	s.expect("kv import "+valid+reader, exit.NoPermission, "", "nothing was changed")
 	s.expect("kv import --if-held "+valid, exit.Usage, "", "needs a surrounding lock")
 	s.expect("kv import --dry-run "+valid+reader, 0, "create\ta\x1b\\n\ndry run: 1 to create, 0 to change, 0 unchanged, 1 skipped\n", "")
 	before := s.output("cli TIMESTAMP")
 	s.expect("kv import "+valid, 0, "1 created, 0 changed, 0 unchanged, 1 skipped\n", `1 key whose expiry time has passed (first: "old")`)
-	s.expect("kv export"+reader, 0, head+line+tail, "exported 1 key as of timestamp")
-	s.expect("kv export --db 1", 0, head+tail, "exported 0 keys")
-	s.expect("kv export --as-of "+before, 0, head+tail, "timestamp "+before)
+	s.expect("kv export"+reader, 0, exportHead+line+exportTail, "exported 1 key as of timestamp")
+	s.expect("kv export --db 1", 0, exportHead+exportTail, "exported 0 keys")
+	s.expect("kv export --as-of "+before, 0, exportHead+exportTail, "timestamp "+before)
 	s.expect("kv export --as-of 2080-01-01T00:00:00Z", exit.Refused, "", "in the future")
 	s.expect("kv export --deleted-by -1ms", exit.Usage, "", "needs --as-of")
 	s.expect("kv export --as-of "+s.output("cli TIMESTAMP")+" --deleted-by "+before, exit.Usage, "", "swap them")
 
 	s.output("cli KSET b 1 LEASE " + s.output("cli LEASE GRANT 600000"))
-	s.expect("kv export b", 0, head+tail, `left out 1 key on a lease (first: "b")`)
+	s.expect("kv export b", 0, exportHead+exportTail, `left out 1 key on a lease (first: "b")`)
 	consul := tempFile(t, `[{"key":"b","flags":0,"value":""},{"key":"c","flags":7,"value":""}]`)
 	s.expect("kv import "+consul, exit.No, "1 created, 0 changed, 0 unchanged, 1 skipped\n", "dropped Consul's flags of 1 key")
 
 	s.output("cli KSET lost 1 NOREV")
 	before = s.output("cli TIMESTAMP")
 	s.output("kv del lost")
-	s.expect("kv export lost --as-of "+before, exit.No, head+tail, "1 key with NOREV")
+	s.expect("kv export lost --as-of "+before, exit.No, exportHead+incompleteTail, "1 key with NOREV")
+	s.expect("kv import "+tempFile(t, exportHead+line+incompleteTail), exit.No, "0 created, 0 changed, 1 unchanged, 0 skipped\n", "the export lacks keys")
 
 	token := s.output("cli LOCK l me 600000")
 	s.output("cli LOCKBREAK l")
@@ -118,7 +125,7 @@ func TestImportPromisesNoChangeOnlyIfCertain(t *testing.T) {
 		{down, kvcopy.ImportReport{}, exit.Unavailable, "nothing was changed"},
 		{&client.BrokenError{Err: errors.New("a read failed")}, kvcopy.ImportReport{}, exit.Unavailable, "nothing was changed"},
 		{down, kvcopy.ImportReport{MayHaveWritten: true}, exit.Uncertain, "repeat the import"},
-		{&client.ServerError{Text: "NOTHELD no"}, kvcopy.ImportReport{MayHaveWritten: true, InDoubt: true}, exit.Uncertain, "one more batch"},
+		{&client.ServerError{Text: "NOTHELD no"}, kvcopy.ImportReport{MayHaveWritten: true, InDoubt: true}, exit.Uncertain, "one more transaction"},
 	} {
 		err := explainImport(context.Background(), x.err, &x.report)
 		if exit.Code(err) != x.code || !strings.Contains(err.Error(), x.says) {
@@ -144,12 +151,60 @@ func TestUndo(t *testing.T) {
 		t.Errorf("logged %q", log)
 	}
 	s.output("kv set --db 2 -- " + prefix + "b newer")
-	runUndo(t, log, "KAHUNA_PASSWORD=s3cret")
+	runUndo(t, log, exit.No, "KAHUNA_PASSWORD=s3cret")
 	list("Pa\t1\nPb\tnewer\n")
 
 	// The address comes from a variable, and the password from a file.
-	runUndo(t, s.expect("kv del --db 2 --user app --password-file "+tempFile(t, "s3cret")+" --prefix -- "+prefix, 0, "2\n", "--user app"))
+	runUndo(t, s.expect("kv del --db 2 --user app --password-file "+tempFile(t, "s3cret")+" --prefix -- "+prefix, 0, "2\n", "--user app"), 0)
 	list("Pa\t1\nPb\tnewer\n")
+}
+
+func TestUndoOfKeysThatDoNotComeBack(t *testing.T) {
+	s := startKV(t)
+	s.output("cli KSET leased/a 1 LEASE " + s.output("cli LEASE GRANT 600000"))
+	s.output("cli KSET norev/a 1 NOREV")
+	for prefix, warning := range map[string]string{"leased/": `1 key on a lease (first: "leased/a")`, "norev/": "values written with NOREV"} {
+		s.output("cli XADD " + prefix + "b 1-0 f v")
+		s.expect("kv del --prefix --dry-run "+prefix, 0, prefix+"a\n"+prefix+"b\n", warning)
+		log := s.expect("kv del --prefix "+prefix, 0, "2\n", warning)
+		if !strings.HasPrefix(log, "listed the keys as of timestamp") {
+			t.Errorf("logged %q", log)
+		}
+		runUndo(t, log, exit.No)
+		s.expect("cli XLEN "+prefix+"b", 0, "1\n", "")
+	}
+}
+
+func TestImportFlags(t *testing.T) {
+	s := startKV(t)
+	export := func(lines string) string { return tempFile(t, exportHead+lines+exportTail) }
+	old, next := export(`{"key":"s/a","value":"1"}{"key":"s/b","value":"1"}`), export(`{"key":"s/a","value":"2"}`)
+	sequence := export(`{"key":"s/n","type":"sequence","start":1,"step":1,"min":1,"max":9,"cycle":false}`)
+	for flags, want := range map[string]string{
+		"--replace= " + old: "is empty", "--rename s/ " + old: "FROM=TO", "--base - -": "only one", "--base= " + old: "no such file",
+		"--replace s/ --if-missing " + old: "cannot be used together", "--strict " + old: "needs --if-missing",
+	} {
+		s.expect("kv import "+flags, exit.Usage, "", want)
+	}
+	for flags, want := range map[string]string{
+		"--replace s/ " + export(""): "has no keys", "--replace s/ " + sequence: "has no keys", "--replace s/a " + old: `key "s/b"`,
+		"--rename s/a=t/ --base " + old + " " + next: `key "s/b"`, tempFile(t, "[]"): "has no keys", tempFile(t, `{"header":{}}`): "has no keys",
+		"--replace s/ " + tempFile(t, exportHead+`{"key":"s/a","value":"1"}`+incompleteTail): "would delete keys",
+	} {
+		s.expect("kv import "+flags, exit.Refused, "", want)
+	}
+	s.expect("kv import "+export(""), 0, "0 created, 0 changed, 0 unchanged, 0 skipped\n", "")
+
+	const promote = "kv import --rename s/=p/ --replace p/ "
+	s.expect(promote+"--base "+tempFile(t, "[]")+" "+old, 0, "2 created, 0 changed, 0 deleted, 0 unchanged, 0 skipped\n", "")
+	s.expect(promote+"--diff "+old, 0, "", "2 unchanged")
+	s.expect(promote+"--dry-run "+next, 0, "change\tp/a\ndelete\tp/b\ndry run: 0 to create, 1 to change, 1 to delete, 0 unchanged, 0 skipped\n", "")
+	s.expect("kv import --rename s/=p/ --diff "+next, exit.No, "--- p/a\tstring\n+++ p/a\tstring\n@@ -1 +1 @@\n-1\n+2\n", "1 to change")
+	s.expect("kv import --rename s/=p/ --if-missing "+next, 0, "0 created, 0 changed, 0 unchanged, 1 skipped\n", `(first: "p/a")`)
+	s.output("kv set p/b manual")
+	s.expect(promote+"--base "+old+" "+next, exit.No, "", `"p/b"`)
+	s.output("kv set p/b 1")
+	s.expect(promote+"--base "+old+" "+next, 0, "0 created, 1 changed, 1 deleted, 0 unchanged, 0 skipped\n", "")
 }
 
 func TestUndoAfterASignal(t *testing.T) {
@@ -190,7 +245,7 @@ func undoAfterASignal(t *testing.T, batchEnds bool) {
 		t.Errorf("the command ended with %v and logged %q", del.ProcessState, &log)
 	}
 	s.output(fmt.Sprint("cli EXPIRE p", batchKeysMax, " 3600")) // An abandoned batch ends before this write.
-	runUndo(t, log.String())
+	runUndo(t, log.String(), 0)
 	s.expect("cli DBSIZE", 0, fmt.Sprintln(3*batchKeysMax), "")
 }
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/kvfile"
 	"kahuna/internal/app/lockrun"
 	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
@@ -41,6 +43,8 @@ type prefixDeletion struct {
 	progress progressLine
 	// listedAt is the snapshot of the listing, or 0 if it had none.
 	listedAt op.Timestamp
+	// leased counts the listed keys that are on a lease, if the server says so.
+	leased kvfile.Tally
 	// deleted is the sum of the counts that the server has confirmed, and missed counts the other keys of those batches.
 	deleted, missed int64
 	// inDoubt is set if a batch has an unknown outcome.
@@ -63,6 +67,9 @@ func kvDelPrefix(c *session, holds []lockrun.Hold) error {
 	}
 	if c.Bool("dry-run") {
 		return d.printKeys(keys)
+	}
+	if len(keys) > 0 {
+		d.logLimits()
 	}
 	var abort context.CancelFunc
 	c.ctx, abort = context.WithCancel(c.ctx)
@@ -97,6 +104,9 @@ func (d *prefixDeletion) printKeys(keys []string) error {
 	}
 	if err := out.Flush(); err != nil {
 		return err
+	}
+	if len(keys) > 0 {
+		d.logLimits()
 	}
 	fmt.Fprintf(d.log, "dry run: %s to delete\n", text.Count(len(keys), "key"))
 	return nil
@@ -144,8 +154,12 @@ func (d *prefixDeletion) list() (keys []string, err error) {
 		return nil, err
 	}
 	call := []string{"KPREFIX", d.prefix, "KEYSONLY", "LIMIT", "1000"}
-	for {
-		next, entries, err := d.page(slices.Concat(call, asOf, after)...)
+	for meta := []string{"META"}; ; {
+		next, entries, err := d.page(slices.Concat(call, meta, asOf, after)...)
+		if meta != nil && exit.Code(err) == exit.Refused { // META needs cluster version 10.
+			meta = nil
+			continue
+		}
 		if asOf != nil && exit.Code(err) == exit.Refused {
 			asOf, d.listedAt = nil, 0
 			continue
@@ -154,7 +168,11 @@ func (d *prefixDeletion) list() (keys []string, err error) {
 			return nil, err
 		}
 		for i := range entries {
-			keys = append(keys, entries[i].Text)
+			key := cmp.Or(entries[i].Field("key"), &entries[i]).Text
+			keys = append(keys, key)
+			if entries[i].Field("lease") != nil {
+				d.leased.Add(key)
+			}
 		}
 		if next.Nil() {
 			return keys, nil

@@ -66,7 +66,8 @@ func (s *script) serve(t *testing.T, c net.Conn) {
 
 func TestPrefixDeletion(t *testing.T) {
 	const (
-		list      = "KPREFIX p KEYSONLY LIMIT 1000"
+		plainList = "KPREFIX p KEYSONLY LIMIT 1000"
+		list      = plainList + " META"
 		lastPage  = "*2\r\n$-1\r\n*1\r\n+pz"
 		slow      = callTimeoutDefault - time.Millisecond
 		uncertain = "deleting 7 keys, and possibly up to 1 more"
@@ -85,12 +86,14 @@ func TestPrefixDeletion(t *testing.T) {
 		code  int
 		says  string
 	}{
-		"healthy":        {steps: listed(first, last)},
-		"slow batches":   {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
-		"election":       {steps: listed(first, on("DEL pz", clusterDown), last)},
-		"no TIMESTAMP":   {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
-		"collected":      {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(list+" AFTER pa", lastPage), first, last}},
-		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(list, "-ERR too long")}, exit.Refused, "too long"},
+		"healthy":      {steps: listed(first, last)},
+		"slow batches": {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
+		"election":     {steps: listed(first, on("DEL pz", clusterDown), last)},
+		"no TIMESTAMP": {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
+		"no META":      {steps: []step{now, on(pageOne.request, "-ERR syntax"), on(plainList+" ASOF 9", firstPage), on(plainList+" ASOF 9 AFTER pa", lastPage), first, last}},
+		"collected": {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(plainList+" ASOF 9 AFTER pa", "-ERR collected"),
+			on(plainList+" AFTER pa", lastPage), first, last}},
+		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(plainList+" ASOF 9", "-ERR too long"), on(plainList, "-ERR too long")}, exit.Refused, "too long"},
 		"late reply":     {listed(first, step{"DEL pz", ":1", slow + 2*time.Millisecond}), exit.Uncertain, uncertain},
 		"lost reply":     {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
 		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
@@ -178,7 +181,7 @@ func TestPrefixCommands(t *testing.T) {
 	} {
 		code, out, log := command(env, strings.Split(x.line, " ")...)
 		if code == 0 && out != "0\n" && strings.HasPrefix(x.line, "kv del") {
-			_, log, _ = strings.Cut(log, "do not come back\n") // TestUndo checks this part.
+			_, log, _ = strings.Cut(log, "share of the disk\n") // TestUndo checks this part.
 		}
 		if code != x.code || out != x.out || code == 0 && log != "" {
 			t.Errorf("%q: exit %d, printed %q, logged %q; want %d, %q", x.line, code, out, log, x.code, x.out)

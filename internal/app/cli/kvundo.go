@@ -17,15 +17,24 @@ import (
 // openEnd is the time at which a printed command is run.
 const openEnd = "-1ms"
 
+// logLimits says, before the deletion, what no undo restores. The timestamp allows an undo even if the process is killed.
+func (d *prefixDeletion) logLimits() {
+	signal.Ignore(syscall.SIGPIPE) // A reader of standard error that has exited must not change the exit code.
+	if d.listedAt == 0 {
+		fmt.Fprintln(d.log, "the keys were not listed from one snapshot, so no exact undo is known; see kahuna kv export --help for --as-of")
+		return
+	}
+	fmt.Fprintf(d.log, "listed the keys as of timestamp %d; no undo restores keys on a lease, or values written with NOREV\n", d.listedAt)
+	d.logTally("the listing has %s on a lease", "key", d.leased)
+}
+
 // logUndo prints the command that restores what d has deleted.
 //
 // The snapshot of the listing alone would not do. Another client may write a key between the listing and its deletion, and a
 // deletion that stops early leaves keys that must not be set back. So the export takes the deletions between two
 // timestamps, and the import leaves alone the keys that exist again.
 func (d *prefixDeletion) logUndo() {
-	signal.Ignore(syscall.SIGPIPE) // A reader of standard error that has exited must not change the exit code.
 	if d.listedAt == 0 {
-		fmt.Fprintln(d.log, "the keys were not listed from one snapshot, so no exact undo is known; see kahuna kv export --help for --as-of")
 		return
 	}
 	// A batch with an unknown outcome may still commit, so the period then ends when the user runs the command.
@@ -42,13 +51,12 @@ func (d *prefixDeletion) logUndo() {
 	if strings.HasPrefix(d.prefix, "-") {
 		prefix = "-- " + prefix
 	}
-	fmt.Fprintf(d.log, "to undo the deletion, run:\n  %s kv export%s --as-of %d --deleted-by %s %s | %s kv import%s --if-missing -\n",
+	fmt.Fprintf(d.log, "to undo the deletion, run:\n  %s kv export%s --as-of %d --deleted-by %s %s | %s kv import%s --if-missing --strict -\n",
 		kahuna, flags, d.listedAt, end, prefix, kahuna, flags)
 	if d.passwordIsLost() {
 		fmt.Fprintln(d.log, "the command lacks the password; export it as KAHUNA_PASSWORD first")
 	}
 	fmt.Fprintf(d.log, "the history keeps the keys for %s, unless it outgrows its share of the disk\n", retention)
-	fmt.Fprintln(d.log, "streams, keys on a lease and values written with NOREV do not come back")
 	if end == openEnd {
 		fmt.Fprintln(d.log, "the end of this deletion is unknown, so the command also restores the listed keys that other clients delete until you run it")
 	} else if d.missed > 0 {

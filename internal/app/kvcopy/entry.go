@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/op"
 )
 
 // The cost of a key estimates its bytes in a transaction.
@@ -15,11 +16,11 @@ const (
 	elementCost = 32
 )
 
-// commandBytesMax bounds a command with several names or elements, so that it fits the lowest request-bytes-max.
-const commandBytesMax = 32 << 10
+// commandBytesMax bounds a command with several names or elements, so that it fits the lowest transaction-bytes-max.
+const commandBytesMax = 8 << 10
 
 // digest identifies a value without holding it. It is the XOR of the elements' hashes, so their order matters only in
-// a list, whose hashes include the index. No two elements cancel out, because their names or indexes differ.
+// a list or stream, whose hashes include the index. No two elements cancel out, because their names or indexes differ.
 type digest struct {
 	sum   [sha256.Size]byte
 	count int64
@@ -27,8 +28,8 @@ type digest struct {
 
 func (d *digest) add(kind kvfile.Type, e kvfile.Element) {
 	switch kind {
-	case kvfile.List:
-		e.Name = fmt.Sprint(d.count)
+	case kvfile.List, kvfile.Stream:
+		e.Name += fmt.Sprint(d.count)
 	case kvfile.SortedSet:
 		e.Value, _ = kvfile.NormalScore(e.Value)
 	}
@@ -38,22 +39,41 @@ func (d *digest) add(kind kvfile.Type, e kvfile.Element) {
 	d.count++
 }
 
-// entry is a key of the file.
+// entry is a key or sequence of the file. If its Type is empty, it is a key of the server that the file lacks.
 type entry struct {
-	// Record is the first record, and position is its place in the file.
+	// Record is the first record, which keeps its element only for a sequence. position is its place in the file.
 	kvfile.Record
 	position kvfile.Position
 	digest   digest
 	cost     int
-	// elements is nil for a collection that costs more than batchCostMax.
-	elements []kvfile.Element
 	// scattered is set for a sorted set, and for a hash or set whose names do not ascend. lastName is the last of them.
 	scattered bool
 	lastName  string
 	// outcome is the result of the last comparison.
 	outcome Outcome
+	// compared is the timestamp of the version that this comparison has read, or 0 if the key did not exist.
+	compared op.Timestamp
+	// drifted is set if the outcome writes, and that version differs from ImportOptions.Base.
+	drifted bool
+	// diff is the difference from that version, if ImportOptions.Diff is set.
+	diff string
+	// sequenceWrites has the commands for a sequence, which depend on its state in the server.
+	sequenceWrites [][]string
 	// inDoubt is the outcome of the last attempt whose commit had an unknown result, or else Unchanged.
 	inDoubt Outcome
+}
+
+func (e *entry) expired(nowMilli int64) bool { return e.ExpireAt != 0 && e.ExpireAt <= nowMilli }
+
+// large reports whether e is a collection that exceeds a batch.
+func (e *entry) large() bool { return e.Type != kvfile.String && e.cost > batchCostMax }
+
+// explain adds the line and the key to an error that is not nil.
+func (e *entry) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return e.Errorf("%w", err)
 }
 
 func costOf(e kvfile.Element) int { return elementCost + len(e.Name) + len(e.Value) }
@@ -76,6 +96,9 @@ func (r *entryReader) next() (complete *entry, err error) {
 		if r.current == nil || !record.Continues(r.current.Record) {
 			complete = r.current
 			r.current = &entry{Record: record, position: position, cost: keyCost + 2*len(record.Key)}
+			if record.Type != kvfile.Sequence {
+				r.current.Element = kvfile.Element{}
+			}
 		}
 		r.current.add(record.Element)
 	}
@@ -88,58 +111,53 @@ func (r *entryReader) next() (complete *entry, err error) {
 func (e *entry) add(element kvfile.Element) {
 	e.digest.add(e.Type, element)
 	e.cost += costOf(element)
-	e.scattered = e.scattered || e.Type == kvfile.SortedSet || element.Name < e.lastName
+	descends := element.Name < e.lastName && e.Type != kvfile.Stream
+	e.scattered = e.scattered || e.Type == kvfile.SortedSet || descends
 	e.lastName = element.Name
-	e.elements = append(e.elements, element)
-	if e.Type != kvfile.String && e.cost > batchCostMax {
-		e.elements = nil
-	}
 }
 
-// replaceCommands returns the commands that give the key its value and expiry time, whatever its present type.
-func (e *entry) replaceCommands() [][]string {
-	if e.Type == kvfile.String {
-		set := []string{"SET", e.Key, e.Value}
-		if e.ExpireAt != 0 {
-			set = append(set, "PXAT", fmt.Sprint(e.ExpireAt))
+// eachEntry calls each for the entries of a file.
+func eachEntry(file *kvfile.File, each func(*entry) error) error {
+	for reader := (entryReader{cursor: file.At(0)}); ; {
+		e, err := reader.next()
+		if e == nil {
+			return err
 		}
-		return [][]string{set}
-	}
-	commands := append([][]string{{"DEL", e.Key}}, addCommands(e.Type, e.Key, e.elements)...)
-	if e.ExpireAt != 0 {
-		commands = append(commands, e.expiryCommand())
-	}
-	return commands
-}
-
-func (e *entry) expiryCommand() []string {
-	if e.ExpireAt == 0 {
-		return []string{"PERSIST", e.Key}
-	}
-	return []string{"PEXPIREAT", e.Key, fmt.Sprint(e.ExpireAt)}
-}
-
-// addCommands returns the commands that add elements to a collection.
-func addCommands(kind kvfile.Type, key string, elements []kvfile.Element) (commands [][]string) {
-	for len(elements) > 0 {
-		n := fitting(elements, costOf, commandBytesMax)
-		command := []string{collections[kind].add, key}
-		for _, e := range elements[:n] {
-			switch kind {
-			case kvfile.Hash:
-				command = append(command, e.Name, e.Value)
-			case kvfile.List:
-				command = append(command, e.Value)
-			case kvfile.Set:
-				command = append(command, e.Name)
-			case kvfile.SortedSet:
-				command = append(command, e.Value, e.Name)
-			}
+		if err := each(e); err != nil {
+			return err
 		}
-		commands = append(commands, command)
-		elements = elements[n:]
 	}
-	return commands
+}
+
+// elementReader reads the elements of an entry.
+type elementReader struct {
+	cursor *kvfile.Cursor
+	left   int64
+	// err is the error that has ended the elements.
+	err error
+}
+
+func (e *entry) elements(file *kvfile.File) *elementReader {
+	return &elementReader{cursor: file.At(e.position), left: e.digest.count}
+}
+
+func (r *elementReader) next() (_ kvfile.Element, more bool) {
+	if r.left == 0 || r.err != nil {
+		return kvfile.Element{}, false
+	}
+	var record kvfile.Record
+	record, r.err = r.cursor.Next()
+	r.left--
+	return record.Element, r.err == nil
+}
+
+func entryCost(e *entry) int { return e.cost }
+
+func sum[T any](items []T, size func(T) int) (total int) {
+	for _, item := range items {
+		total += size(item)
+	}
+	return total
 }
 
 // fitting returns how many of the first items stay within a limit. Any single item fits.

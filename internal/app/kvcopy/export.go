@@ -39,9 +39,11 @@ type ExportOptions struct {
 
 // ExportReport counts the keys of an export.
 type ExportReport struct {
-	Written int
+	Written, Sequences int
 	// The export leaves out these keys. The history lacks the values of Lost, which were written with NOREV.
-	Leased, Streams, Lost kvfile.Tally
+	Leased, Lost kvfile.Tally
+	// Missing is the number of keys that make the export incomplete. An export of deletions also counts Leased.
+	Missing int
 	// DeletedAgain counts the keys that were deleted more than once up to DeletedBy.
 	DeletedAgain kvfile.Tally
 }
@@ -83,22 +85,68 @@ func Export(ctx context.Context, o ExportOptions, w io.Writer) (ExportReport, er
 	defer cancel()
 	holding.Go(func() { holdHistory(ctx, o.Server, o.At) })
 
-	x := &exporter{ExportOptions: o, out: kvfile.NewWriter(w), survivors: listing{at: o.DeletedBy}}
+	x := &exporter{ExportOptions: o, survivors: listing{at: o.DeletedBy}}
 	for range exportConns {
 		c := remote.New(o.Server)
 		defer c.Close()
 		x.conns = append(x.conns, c)
 	}
-	err := x.run(ctx)
+	err := x.run(ctx, w)
 	return x.report, err
 }
 
-func (x *exporter) run(ctx context.Context) error {
+func (x *exporter) run(ctx context.Context, w io.Writer) (err error) {
+	var sequences []kvfile.Record
 	if x.DeletedBy != 0 {
-		if err := x.loadChanges(ctx); err != nil {
+		err = x.loadChanges(ctx)
+	} else {
+		sequences, err = x.readSequences(ctx)
+	}
+	hasRows := len(sequences) > 0
+	if err == nil && !hasRows {
+		hasRows, err = x.hasStream(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	x.out = kvfile.NewWriter(w, hasRows)
+	if err := x.writeKeys(ctx); err != nil {
+		return err
+	}
+	for _, r := range sequences {
+		if err := x.out.Write(r); err != nil {
 			return err
 		}
 	}
+	x.report.Sequences, x.report.Missing = len(sequences), x.report.Lost.Count
+	if x.DeletedBy != 0 {
+		x.report.Missing += x.report.Leased.Count
+	}
+	return x.out.Finish(x.report.Missing)
+}
+
+// hasStream reports whether a key of the export is a stream, which the first line must say. The result is false if
+// the server refuses the scan. That is safe, because a reader of version 1 also refuses the line of a stream.
+func (x *exporter) hasStream(ctx context.Context) (bool, error) {
+	snapshot := stored{at: x.At}
+	for cursor := ""; cursor != "0"; {
+		page, err := snapshot.readSnapshot(ctx, x.conns[0], scanCommand("SCAN", cursor, x.Prefix, "TYPE", "stream")...)
+		switch {
+		case remote.HasPrefix(err, "NOPERM", "ERR"):
+			return false, nil
+		case err != nil:
+			return false, err
+		case len(page.Parts) != 2:
+			return false, remote.Malformed("SCAN")
+		case len(page.Parts[1].Parts) > 0:
+			return true, nil
+		}
+		cursor = page.Parts[0].Text
+	}
+	return false, nil
+}
+
+func (x *exporter) writeKeys(ctx context.Context) error {
 	for keys := (listing{at: x.At}); ; {
 		page, err := x.list(ctx, &keys)
 		if err == nil && x.DeletedBy != 0 {
@@ -116,7 +164,7 @@ func (x *exporter) run(ctx context.Context) error {
 			}
 		}
 		if keys.done {
-			return x.out.Finish()
+			return nil
 		}
 		x.Progress(x.report.Written)
 	}
@@ -217,10 +265,7 @@ func (x *exporter) write(ctx context.Context, v *version) error {
 	if err := s.loadType(ctx, c); err != nil {
 		return err
 	}
-	if s.kind == typeStream {
-		x.report.Streams.Add(v.key)
-		return nil
-	}
+	s.unsorted = x.DeletedBy != 0 && s.value != nil // An undo restores the order of the fields.
 	x.report.Written++
 	return s.eachElement(ctx, c, func(e kvfile.Element) error {
 		return x.out.Write(kvfile.Record{Key: s.key, Type: s.kind, Element: e, ExpireAt: s.expireAt})

@@ -23,17 +23,19 @@ func TestExportReadsOneTimestamp(t *testing.T) {
 	f.do("HSET h z 1 a 2")
 	f.do("KSET leased 1 LEASE %s", f.do("LEASE GRANT 600000"))
 	f.do("KSET lost 1 NOREV")
-	f.do("XADD x * f v")
-	f.do("XGROUP CREATE x-empty g $ MKSTREAM")
+	f.do("XADD x 1-0 f v")
 	f.once("KPREFIX", func() {
 		f.do("MSET a 2 b 2 leased 2 lost 2")
-		f.do("DEL h")
+		f.do("DEL h x")
 	})
 	got, report := f.export(ExportOptions{})
 	want := file(`{"key":"a","value":"1","expires":"2090-01-02T03:04:05.678Z"}`,
-		`{"key":"h","type":"hash","field":"a","value":"2"}`, `{"key":"h","type":"hash","field":"z","value":"1"}`)
-	wantReport := ExportReport{Written: 2, Leased: kvfile.Tally{Count: 1, First: "leased"},
-		Streams: kvfile.Tally{Count: 2, First: "x"}, Lost: kvfile.Tally{Count: 1, First: "lost"}}
+		`{"key":"h","type":"hash","field":"a","value":"2"}`, `{"key":"h","type":"hash","field":"z","value":"1"}`,
+		`{"key":"x","type":"stream","part":"state","last-id":"1-0","entries-added":"1","max-deleted-id":"0-0"}`,
+		`{"key":"x","type":"stream","part":"entry","id":"1-0","field":"f","value":"v"}`)
+	want = strings.NewReplacer(`export":1`, `export":2`, "true}", `true,"missing":1}`).Replace(want)
+	wantReport := ExportReport{Written: 3, Leased: kvfile.Tally{Count: 1, First: "leased"},
+		Missing: 1, Lost: kvfile.Tally{Count: 1, First: "lost"}}
 	if got != want || report != wantReport {
 		t.Errorf("got %+v and\n%s", report, got)
 	}
@@ -53,6 +55,20 @@ func TestExportOfDeletions(t *testing.T) {
 	want := file(str("plain", "1"), str("recreated", "1"), str("rewritten", "2"), str("twice", "2"))
 	if got != want || report.DeletedAgain != (kvfile.Tally{Count: 1, First: "twice"}) {
 		t.Errorf("got %+v and\n%s", report, got)
+	}
+}
+
+func TestExportOfDeletionsIsExactOrIncomplete(t *testing.T) {
+	f := start(t)
+	f.do("HSET h z 1 a 2")
+	f.do("KSET leased 1 LEASE %s", f.do("LEASE GRANT 600000"))
+	f.do("SEQNEXT sequence")
+	listed := f.now()
+	f.do("DEL h leased")
+	got, _ := f.export(ExportOptions{At: listed, DeletedBy: f.now()})
+	want := file(`{"key":"h","type":"hash","field":"z","value":"1"}`, `{"key":"h","type":"hash","field":"a","value":"2"}`)
+	if got != strings.Replace(want, "true}", `true,"missing":1}`, 1) {
+		t.Errorf("got\n%s", got)
 	}
 }
 
@@ -215,7 +231,6 @@ func TestTypesOfCollections(t *testing.T) {
 	content := file(`{"key":"h","type":"hash","field":"a","value":"1"}`, `{"key":"l","type":"list","value":"a"}`,
 		`{"key":"s","type":"set","member":"a"}`, `{"key":"z","type":"zset","member":"a","score":"1"}`)
 	f.imports(ImportOptions{}, content, counts{Created: 4})
-	f.do("XADD x * f v")
 	f.do("ACL SETUSER reader on >pw ~* +@read")
 	f.server.Options.User, f.server.Options.Password = "reader", "pw"
 	f.has("", content)

@@ -2,43 +2,31 @@ package kvcopy
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/app/remote"
-)
-
-// A batch is one transaction, for which the other writes of its keys wait.
-const (
-	batchKeysMax = 500
-	// batchCostMax is below the size up to which KGET returns a whole collection. So a stored collection that KGET
-	// omits differs from any in a batch.
-	batchCostMax = 1 << 20
-	// growthBatches is the number of successful batches after which a reduced budget doubles.
-	growthBatches = 16
-)
-
-// The highest values of the settings name-bytes-max and value-bytes-max.
-const (
-	nameBytesMax  = 8 << 10
-	valueBytesMax = 4 << 20
+	"kahuna/internal/base/text"
 )
 
 // Outcome is what an import does with a key of the file.
 type Outcome int
 
-// The outcomes. Only Created and Changed write.
+// The outcomes. Only Created, Changed and Deleted write.
 const (
 	Unchanged Outcome = iota
 	Created
 	Changed
+	Deleted // The import replaces a prefix, and the file lacks the key.
 	Expired // The expiry time in the file has passed.
 	Leased  // The key exists and is on a lease.
 	Kept    // The key exists and differs, and the import has IfMissing.
 	outcomes
 )
 
-func (o Outcome) writes() bool { return o == Created || o == Changed }
+func (o Outcome) writes() bool { return o == Created || o == Changed || o == Deleted }
 
 // Fence is a hold of a lock that must exist at every commit.
 type Fence struct {
@@ -50,11 +38,23 @@ type Fence struct {
 type ImportOptions struct {
 	remote.Server
 	DryRun bool
+	// Diff makes a dry run pass the differences to Done.
+	Diff bool
 	// IfMissing leaves every existing key alone.
 	IfMissing bool
-	Fences    []Fence
+	// Replace, unless it is empty, is the prefix whose keys become equal to the file. It must cover all keys of the file.
+	Replace string
+	// Base, unless it is nil, has what each key must be before the import writes it.
+	Base   *kvfile.File
+	Fences []Fence
 	// Done is called for each key once its outcome is final. Its error ends the import.
-	Done func(key string, o Outcome) error
+	Done func(key string, o Outcome, diff string) error
+	// Progress reports how many keys the import has "compared", or "wrote" in batches.
+	Progress func(verb string, keys, total int)
+	// Divided is called with the reason before the import writes in several transactions.
+	Divided func(reason error)
+	// costMax replaces transaction-bytes-max in tests.
+	costMax int
 }
 
 // ImportReport counts the keys of an import.
@@ -64,162 +64,167 @@ type ImportReport struct {
 	MayHaveWritten bool
 	// InDoubt is set if the import has ended without the result of its last commit.
 	InDoubt bool
+	// Unchecked is set if the import has not checked the permission to write in advance.
+	Unchecked bool
 }
 
-// SizeError means that the file has a name or value that the server would refuse.
-type SizeError struct{ error }
+// InvalidError means that the server would refuse a part of the file.
+type InvalidError struct{ error }
+
+// DriftError has the keys that the import would write, and that differ from ImportOptions.Base.
+type DriftError []string
+
+func (e DriftError) Error() string { return text.Count(len(e), "key") + " changed since the base file" }
+
+func driftedKeys(entries []*entry) (keys []string) {
+	for _, e := range entries {
+		if e.drifted {
+			keys = append(keys, e.Key)
+		}
+	}
+	return keys
+}
 
 // importer is one run of Import.
 type importer struct {
 	ImportOptions
-	conn   *remote.Conn
-	file   *kvfile.File
-	report ImportReport
-	budget *budget
+	// reader reads large collections and streams in their own transactions, while conn may have one open.
+	conn, reader *remote.Conn
+	file         *kvfile.File
+	report       ImportReport
+	budget       *budget
+	// base has the keys of Base, and tree is nil unless the import replaces a prefix.
+	base map[string]*entry
+	tree *tree
+	// probes says whether checkPermission applies, and is nil before its first call.
+	probes        *bool
+	inTransaction bool
+
+	// differing has the positions of the entries that the survey has found to differ, and cost is their sum.
+	differing []kvfile.Position
+	cost      int
+	// changes has these entries, if they fit into a transaction.
+	changes []*entry
+	drifted []string
 }
 
-// budget is the cost of a batch. It adapts to the server's limits, which not every user may read.
-type budget struct {
-	cost, costMax int
-	// successes counts the batches since the cost has changed.
-	successes int
-}
-
-func newBudget(costMax int) *budget { return &budget{cost: costMax, costMax: costMax} }
-
-// Import writes the keys of a file that differ from those in the server. Each key changes atomically.
+// Import compares a file with the server, and writes the differences in one transaction. If they do not fit, and neither
+// Replace nor Base requires that, it writes them in batches.
 func Import(ctx context.Context, o ImportOptions, file *kvfile.File) (ImportReport, error) {
-	im := &importer{ImportOptions: o, conn: remote.New(o.Server), file: file, budget: newBudget(batchCostMax)}
+	im := &importer{ImportOptions: o, conn: remote.New(o.Server), reader: remote.New(o.Server), file: file, budget: newBudget(batchCostMax)}
 	defer im.conn.Close()
-	err := im.checkSizes(ctx)
-	if err == nil {
-		err = im.run(ctx)
+	defer im.reader.Close()
+	for _, step := range []func(context.Context) error{im.checkSizes, im.loadBase, im.survey, im.apply} {
+		if err := step(ctx); err != nil {
+			return im.report, err
+		}
 	}
-	return im.report, err
+	return im.report, nil
 }
 
 // checkSizes compares the file with the server's limits, or with their highest values if the user may not read them.
 func (im *importer) checkSizes(ctx context.Context) error {
-	settings, err := im.conn.Do(ctx, "CONFIG", "GET", "name-bytes-max", "value-bytes-max")
+	settings, err := im.conn.Do(ctx, "CONFIG", "GET", "name-bytes-max", "value-bytes-max", "transaction-bytes-max")
 	if err != nil && !remote.HasPrefix(err, "NOPERM") {
 		return err
 	}
-	limit := func(name string, highest int) int {
+	limit := func(name string, otherwise int) int {
 		if setting := settings.Field(name); setting != nil {
 			if n, err := strconv.Atoi(setting.Text); err == nil {
 				return n
 			}
 		}
-		return highest
+		return otherwise
+	}
+	if im.costMax == 0 {
+		im.costMax = limit("transaction-bytes-max", transactionBytesDefault)
 	}
 	if err := im.file.CheckSizes(limit("name-bytes-max", nameBytesMax), limit("value-bytes-max", valueBytesMax)); err != nil {
-		return SizeError{err}
+		return InvalidError{err}
 	}
 	return nil
 }
 
-func (im *importer) run(ctx context.Context) error {
-	reader := entryReader{cursor: im.file.At(0)}
-	var pending []*entry
-	for {
-		for cost := totalCost(pending); len(pending) < batchKeysMax && cost < im.budget.cost; {
-			e, err := reader.next()
-			if err != nil {
-				return err
-			}
-			if e == nil {
-				break
-			}
-			pending = append(pending, e)
-			cost += e.cost
-		}
-		if len(pending) == 0 {
-			return nil
-		}
-		n, err := im.importFirst(ctx, pending)
-		if err != nil {
-			return err
-		}
-		for _, e := range pending[:n] {
-			if e.outcome == Unchanged { // An earlier attempt may be the reason.
-				e.outcome = e.inDoubt
-			}
-			im.report.Keys[e.outcome].Add(e.Key)
-			if err := im.Done(e.Key, e.outcome); err != nil {
-				return err
-			}
-		}
-		clear(pending[:n])
-		pending = pending[n:]
-	}
-}
-
-func totalCost(entries []*entry) (cost int) {
-	for _, e := range entries {
-		cost += e.cost
-	}
-	return cost
-}
-
-// importFirst imports some of the first entries, and returns their number. That is 0 if it has reduced the budget.
-func (im *importer) importFirst(ctx context.Context, pending []*entry) (int, error) {
-	first := pending[0]
-	if first.Type != kvfile.String && first.cost > im.budget.cost {
-		return 1, first.explain(im.importLarge(ctx, first))
-	}
-	batch := pending[:fitting(pending, func(e *entry) int { return e.cost }, im.budget.cost)]
-	err := im.importBatch(ctx, batch)
-	divisible := len(batch) > 1 || len(first.elements) > 1
-	switch {
-	case err == nil:
-		im.budget.grow()
-		return len(batch), nil
-	case tooLarge(err) && divisible: // If one key is the cause, the division ends at that key.
-		im.budget.shrink(totalCost(batch))
-		return 0, nil
-	case len(batch) == 1:
-		return 0, first.explain(err)
-	}
-	return 0, err
-}
-
-// explain adds the line and the key to an error that is not nil.
-func (e *entry) explain(err error) error {
-	if err == nil {
+func (im *importer) loadBase(context.Context) error {
+	if im.Base == nil {
 		return nil
 	}
-	return e.Errorf("%w", err)
+	im.base = map[string]*entry{}
+	return eachEntry(im.Base, func(e *entry) error {
+		if e.Type != kvfile.Sequence {
+			im.base[e.Key] = e
+		}
+		return nil
+	})
 }
 
-// shrink reduces the budget after the server has refused a cost.
-func (b *budget) shrink(refused int) {
-	b.cost = max(refused/2, 1)
-	b.successes = 0
-}
-
-func (b *budget) grow() {
-	b.successes++
-	if b.successes == growthBatches {
-		b.cost = min(2*b.cost, b.costMax)
-		b.successes = 0
-	}
-}
-
-// decide sets the outcome of e. existing is nil if the key does not exist, and equal says whether it has the same
-// type, value and expiry time. now is the cluster time in Unix milliseconds.
-func (im *importer) decide(e *entry, now int64, existing *stored, equal bool) {
+// apply writes what the survey has found.
+func (im *importer) apply(ctx context.Context) error {
+	mustBeAtomic := im.tree != nil || im.base != nil
+	err := im.checkFit()
 	switch {
-	case e.ExpireAt != 0 && e.ExpireAt <= now:
-		e.outcome = Expired
-	case existing == nil:
-		e.outcome = Created
-	case equal && !existing.leased:
-		e.outcome = Unchanged
-	case im.IfMissing:
-		e.outcome = Kept
-	case existing.leased: // A write would detach the key, which would then outlive its holder.
-		e.outcome = Leased
+	case len(im.drifted) > 0:
+		return DriftError(im.drifted)
+	case err != nil && mustBeAtomic:
+		return InvalidError{fmt.Errorf("%w; apply it in parts", err)}
+	case err != nil:
+	case im.DryRun || im.tree == nil && len(im.changes) == 0:
+		return nil
 	default:
-		e.outcome = Changed
+		err = im.commitAll(ctx, mustBeAtomic)
+		if err == nil || mustBeAtomic || !batchesMayHelp(err) {
+			return err
+		}
 	}
+	if len(im.differing) > 1 {
+		im.Divided(err)
+	}
+	if im.DryRun {
+		return nil
+	}
+	return im.importInBatches(ctx)
+}
+
+// commitAll writes all differences in one transaction.
+func (im *importer) commitAll(ctx context.Context, mustBeAtomic bool) error {
+	if im.tree != nil {
+		if err := im.replaceTree(ctx); err != nil {
+			return err
+		}
+		return im.finish(im.tree.entries...)
+	}
+	conflictsMax := optionalConflictsMax
+	switch {
+	case len(im.changes) <= batchKeysMax && im.cost <= batchCostMax:
+		conflictsMax = 0
+	case mustBeAtomic:
+		conflictsMax = requiredConflictsMax
+	}
+	if err := im.importBatch(ctx, im.changes, conflictsMax); err != nil {
+		return err
+	}
+	return im.finish(im.changes...)
+}
+
+// batchesMayHelp reports whether a transaction has failed for its size or its duration.
+func batchesMayHelp(err error) bool {
+	return remote.HasPrefix(err, "CONFLICT") || errors.Is(err, context.DeadlineExceeded) || tooLarge(err) && !elementError.MatchString(err.Error())
+}
+
+// finish counts entries whose outcomes are final.
+func (im *importer) finish(entries ...*entry) error {
+	for _, e := range entries {
+		if e.outcome == Unchanged { // An earlier attempt may be the reason.
+			e.outcome = e.inDoubt
+		}
+		if e.Type == "" && e.outcome != Deleted {
+			continue
+		}
+		im.report.Keys[e.outcome].Add(e.Key)
+		if err := im.Done(e.Key, e.outcome, e.diff); err != nil {
+			return err
+		}
+		e.diff = ""
+	}
+	return nil
 }

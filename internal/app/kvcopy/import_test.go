@@ -49,8 +49,8 @@ func TestImportBesideAnotherWriter(t *testing.T) {
 	f.imports(ImportOptions{IfMissing: true}, file(str("a", "1"), str("b", "1")), counts{Kept: 1, Created: 1})
 	f.has("", file(str("a", "theirs"), str("b", "1")))
 
-	f.once("PEXPIRE", func() { f.do("SET list theirs") })
-	f.imports(ImportOptions{IfMissing: true}, file(collection(kvfile.List, 20, batchCostMax/10)...), counts{Kept: 1})
+	f.once("PEXPIREAT", func() { f.do("SET list theirs") })
+	f.imports(ImportOptions{IfMissing: true, costMax: 1}, file(collection(kvfile.List, 20, batchCostMax/10)...), counts{Kept: 1})
 	f.has("list", file(str("list", "theirs")))
 
 	token, _ := strconv.ParseInt(f.do("LOCK l me 600000"), 10, 64)
@@ -65,11 +65,96 @@ func TestImportBesideAnotherWriter(t *testing.T) {
 // Every commit takes effect, but its reply is lost.
 func TestImportWithLostReplies(t *testing.T) {
 	f := start(t)
-	f.do("SET b old")
 	f.before = func(request string) bool { return strings.Contains(request, "\nCOMMIT\r") }
-	content := file(append([]string{str("a", "1"), str("b", "1")}, collection(kvfile.List, 30, batchCostMax/10)...)...)
-	f.imports(ImportOptions{}, content, counts{Created: 2, Changed: 1})
-	f.has("", content)
+	content := file(append([]string{str("la", "1"), str("lb", "1")}, collection(kvfile.List, 30, batchCostMax/10)...)...)
+	for _, o := range []ImportOptions{{}, inBatches, {Replace: "l"}} {
+		f.do("DEL la list")
+		f.do("SET lb old")
+		want := counts{Created: 2, Changed: 1}
+		if o.Replace != "" {
+			f.do("SET lc old")
+			o.Base, want[Deleted] = f.load(file(str("lb", "old"), str("lc", "old"))), 1
+		}
+		f.imports(o, content, want)
+		f.has("", content)
+	}
+}
+
+func TestDifferencesShareATransaction(t *testing.T) {
+	f := start(t)
+	lines := append(settings("k", 3*batchKeysMax, "old"), collection(kvfile.List, 20, batchCostMax/10)...)
+	imports := func(o ImportOptions, want counts, wantCommits int) {
+		t.Helper()
+		if n := f.commits(func() { f.imports(o, file(lines...), want) }); n != wantCommits || (f.divided != nil) != (n > 1) {
+			t.Errorf("got %d commits after the message %v, want %d", n, f.divided, wantCommits)
+		}
+		f.has("", file(lines...))
+	}
+	imports(ImportOptions{}, counts{Created: 1501}, 1)
+	lines[0], lines[1499] = str("k0000", "new"), str("k1499", "new")
+	imports(ImportOptions{costMax: 1000}, counts{Changed: 2, Unchanged: 1499}, 1)
+	copy(lines, settings("k", 3*batchKeysMax, "newer"))
+	f.staysUnchanged(func() {
+		f.imports(ImportOptions{DryRun: true, costMax: 1000}, file(lines...), counts{Changed: 1500, Unchanged: 1})
+	})
+	if f.divided == nil {
+		t.Error("the dry run does not say that the import needs several transactions")
+	}
+	imports(ImportOptions{costMax: 1000}, counts{Changed: 1500, Unchanged: 1}, 3)
+}
+
+// A writer that outwaits every long transaction must not stop an import that batches can finish.
+func TestLongTransactionBesideABusyWriter(t *testing.T) {
+	f := start(t, "--transaction-writer-wait-ms", "1")
+	content, writes := file(settings("k", batchKeysMax+1, "new")...), 0
+	f.before = func(request string) bool {
+		if strings.Contains(request, "\nCOMMIT\r") && f.divided == nil {
+			writes++
+			f.do("SET k0000 %d", writes)
+		}
+		return false
+	}
+	if report, err := f.tryImport(ImportOptions{Replace: "k"}, content); !remote.HasPrefix(err, "CONFLICT") || report.MayHaveWritten || f.do("DBSIZE") != "1" {
+		t.Errorf("with Replace, got %+v, %v", report, err)
+	}
+	f.imports(ImportOptions{}, content, counts{Created: batchKeysMax, Changed: 1})
+	if !remote.HasPrefix(f.divided, "CONFLICT") {
+		t.Errorf("the reason for batches is %v", f.divided)
+	}
+}
+
+func TestPermissionIsCheckedFirst(t *testing.T) {
+	f := start(t)
+	f.do("SET shared 1")
+	lines := append(settings("own/", 2*batchKeysMax, "1"), str("shared", "1"))
+	hash := `{"key":"own/h","type":"hash","field":"f","value":"1"}`
+	f.server.Options.User, f.server.Options.Password = "app", "pw"
+	for _, x := range []struct{ rules, line, want string }{
+		{"%R~*", str("other", "1"), `line 1003: key "other": NOPERM`},
+		{"~shared", str("other", "1"), `line 1003: key "other": NOPERM`},
+		{"~shared -hset", hash, `line 1003: key "own/h": NOPERM`},
+	} {
+		f.do("ACL SETUSER app reset on >pw +@read +@write +@transaction ~own/* %s", x.rules)
+		for _, o := range []ImportOptions{{}, {DryRun: true}, inBatches} {
+			f.staysUnchanged(func() {
+				if _, err := f.tryImport(o, file(append(lines, x.line)...)); !strings.HasPrefix(fmt.Sprint(err), x.want) {
+					t.Errorf("%s, %+v: got %v", x.rules, o, err)
+				}
+			})
+		}
+	}
+	for _, reader := range []string{"+@read", "+@all -@write"} {
+		f.do("ACL SETUSER app reset on >pw ~* %s", reader)
+		if report, err := f.tryImport(ImportOptions{DryRun: true}, file(lines...)); err != nil || !report.Unchecked {
+			t.Errorf("%s: got %+v, %v", reader, report, err)
+		}
+	}
+	// A key that stays unchanged needs no permission to write, but one that is deleted does.
+	f.do("ACL SETUSER app reset on >pw +@read +@write +@transaction ~own/* %%R~* -del")
+	f.imports(ImportOptions{}, file(lines...), counts{Created: 2 * batchKeysMax, Unchanged: 1})
+	if _, err := f.tryImport(ImportOptions{Replace: "own/", DryRun: true}, file(lines[1:1000]...)); !strings.HasPrefix(fmt.Sprint(err), `key "own/0000": NOPERM`) {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestLargeCollections(t *testing.T) {
@@ -86,7 +171,7 @@ func TestLargeCollections(t *testing.T) {
 		}
 		return false
 	}
-	f.imports(ImportOptions{}, content, counts{Created: 3, Changed: 1})
+	f.imports(inBatches, content, counts{Created: 3, Changed: 1})
 	f.before = nil
 	f.has("", content)
 	f.staysUnchanged(func() { f.imports(ImportOptions{}, content, counts{Unchanged: 4}) })
@@ -104,7 +189,7 @@ func TestScatteredElementsShareABatch(t *testing.T) {
 		content := file(lines...)
 		commits := func() int {
 			f.do("DEL %s", kind)
-			return f.count("COMMIT", func() { f.imports(ImportOptions{}, file(lines...), counts{Created: 1}) })
+			return f.count("COMMIT", func() { f.imports(inBatches, file(lines...), counts{Created: 1}) })
 		}
 		if kind != kvfile.SortedSet {
 			if n := commits(); n != 4 {
@@ -133,18 +218,24 @@ func TestImportAtTheLowestLimits(t *testing.T) {
 	f.imports(ImportOptions{}, content, counts{Created: 602})
 	f.has("", content)
 
-	tooLarge := file(str("b", "1"), str("c", strings.Repeat("v", 1025)), str("d", "1"))
+	oversized := file(str("b", "1"), str("c", strings.Repeat("v", 1025)), str("d", "1"))
 	f.staysUnchanged(func() {
-		if _, err := f.tryImport(ImportOptions{}, tooLarge); !errors.As(err, new(SizeError)) {
+		if _, err := f.tryImport(ImportOptions{}, oversized); !errors.As(err, new(InvalidError)) {
 			t.Errorf("got %v", err)
 		}
 	})
 	// A user who cannot read the limits learns which key the server has refused.
 	f.do("ACL SETUSER app on >pw ~* +@read +@write +@transaction")
 	f.server.Options.User, f.server.Options.Password = "app", "pw"
-	report, err := f.tryImport(ImportOptions{}, tooLarge)
-	if !strings.HasPrefix(fmt.Sprint(err), `line 3: key "c": ERR`) || !report.MayHaveWritten {
+	report, err := f.tryImport(ImportOptions{}, oversized)
+	if !strings.HasPrefix(fmt.Sprint(err), `line 3: key "c": ERR`) || report.MayHaveWritten {
 		t.Errorf("got %+v, %v", report, err)
+	}
+	// Nor does that user know what fits into a transaction.
+	f.do("FLUSHDB")
+	f.imports(ImportOptions{}, file(lines...), counts{Created: 600})
+	if !tooLarge(f.divided) {
+		t.Errorf("the reason for batches is %v", f.divided)
 	}
 }
 

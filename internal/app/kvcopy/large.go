@@ -5,9 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
-	"kahuna/internal/app/kvfile"
 	"kahuna/internal/op"
 )
 
@@ -19,7 +19,7 @@ const stagingTTL = 10 * time.Minute
 // keeps the order of insertion, and a sorted set has one tree by member and one by score.
 const scatteredCostMax = 32 << 20
 
-var errStagingChanged = errors.New("another client has changed the import's temporary key, or it has expired")
+var errStagingGone = errors.New("another client has deleted the import's temporary key, or it has expired")
 
 // staging is a temporary key in which the import builds a collection that is too large for one transaction. A rename
 // then replaces the old value at once. The name extends that of the collection, so that the same ACL patterns
@@ -28,20 +28,30 @@ type staging struct {
 	*importer
 	entry *entry
 	key   string
-	// length is the number of elements that the key has.
-	length int64
+	// exists is set once a batch has created the key.
+	exists bool
+	budget *budget
+	// pending has the groups of commands that are not written yet, and cost is their sum.
+	pending [][][]string
+	cost    int
 }
 
-// importLarge compares and writes a collection that costs more than a batch.
+func stagingKey(e *entry) string { return e.Key + ".kahuna-import-" + rand.Text()[:10] }
+
+// importLarge writes a collection that differs, and that costs more than a batch.
 func (im *importer) importLarge(ctx context.Context, e *entry) error {
-	if err := im.compareLarge(ctx, e); err != nil {
-		return err
+	s := &staging{importer: im, entry: e, key: stagingKey(e), budget: im.budget}
+	if e.scattered {
+		s.budget = newBudget(scatteredCostMax)
 	}
-	if im.DryRun || !e.outcome.writes() {
-		return nil
+	err := im.build(e, s.key, func(commands ...[]string) error {
+		s.pending = append(s.pending, commands)
+		s.cost += groupCost(commands)
+		return s.flush(ctx, false)
+	})
+	if err == nil {
+		err = s.flush(ctx, true)
 	}
-	s := &staging{importer: im, entry: e, key: e.Key + ".kahuna-import-" + rand.Text()[:10]}
-	err := s.fill(ctx)
 	if err == nil {
 		err = s.rename(ctx)
 	}
@@ -51,101 +61,74 @@ func (im *importer) importLarge(ctx context.Context, e *entry) error {
 	return err
 }
 
-func (im *importer) compareLarge(ctx context.Context, e *entry) error {
-	var existing *stored
-	var now op.Timestamp
-	err := im.transact(ctx, func(ctx context.Context, at op.Timestamp) ([][]string, error) {
-		replies, err := im.conn.Send(ctx, readAt(e.Key, at))
-		if err == nil {
-			now = at
-			existing, err = parseStored(e.Key, at, &replies[0])
-		}
-		return nil, err
-	}, nil)
-	equal := false
-	if err == nil && existing != nil {
-		equal, err = im.equal(ctx, e, existing)
-	}
-	im.decide(e, now.UnixMilli(), existing, equal)
-	return err
-}
+func groupCost(commands [][]string) int { return sum(commands, commandCost) }
 
-// fill writes all elements to the staging key.
-func (s *staging) fill(ctx context.Context) error {
-	budget := s.budget
-	if s.entry.scattered {
-		budget = newBudget(scatteredCostMax)
-	}
-	cursor := s.file.At(s.entry.position)
-	var pending []kvfile.Element
-	cost := 0
-	for s.length < s.entry.digest.count {
-		for s.length+int64(len(pending)) < s.entry.digest.count && cost < budget.cost {
-			r, err := cursor.Next()
-			if err != nil {
-				return err
-			}
-			pending = append(pending, r.Element)
-			cost += costOf(r.Element)
-		}
-		page := pending[:fitting(pending, costOf, budget.cost)]
-		pageCost := 0
-		for _, e := range page {
-			pageCost += costOf(e)
-		}
-		err := s.add(ctx, page)
-		if tooLarge(err) && len(page) > 1 {
-			budget.shrink(pageCost)
+// flush writes the pending commands that fill a batch, or all of them.
+func (s *staging) flush(ctx context.Context, all bool) error {
+	for len(s.pending) > 0 && (all || s.cost > s.budget.cost) {
+		batch := s.pending[:fitting(s.pending, groupCost, s.budget.cost)]
+		cost := sum(batch, groupCost)
+		err := s.add(ctx, slices.Concat(batch...))
+		if tooLarge(err) && len(batch) > 1 {
+			s.budget.shrink(cost)
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		budget.grow()
-		s.length += int64(len(page))
-		pending, cost = pending[len(page):], cost-pageCost
+		s.budget.grow()
+		s.pending, s.cost = s.pending[len(batch):], s.cost-cost
+		s.exists = true
 	}
 	return nil
 }
 
-// add appends a page. The length of the key shows whether an earlier attempt has done that.
-func (s *staging) add(ctx context.Context, page []kvfile.Element) error {
-	return s.transact(ctx, func(ctx context.Context, _ op.Timestamp) ([][]string, error) {
-		length, err := s.conn.Client.Do(ctx, collections[s.entry.Type].length, s.key)
-		switch {
+// add runs commands. Each batch raises the expiry time of the key, which thus shows whether an earlier attempt has done that.
+func (s *staging) add(ctx context.Context, commands [][]string) error {
+	var before int64
+	inDoubt := false
+	plan := func(ctx context.Context, at op.Timestamp) (bool, error) {
+		expiry, err := s.conn.Client.Do(ctx, "PEXPIRETIME", s.key)
+		switch exists := expiry.Int > 0; {
 		case err != nil:
-			return nil, err
-		case length.Int == s.length+int64(len(page)):
-			return nil, nil
-		case length.Int != s.length:
-			return nil, errStagingChanged
+			return false, err
+		case !exists && s.exists:
+			return false, errStagingGone
+		case exists && inDoubt && expiry.Int != before:
+			return false, nil
 		}
-		return append(addCommands(s.entry.Type, s.key, page), []string{"PEXPIRE", s.key, fmt.Sprint(stagingTTL.Milliseconds())}), nil
-	}, func() {})
+		before = expiry.Int
+		raised := max(before+1, at.UnixMilli()+stagingTTL.Milliseconds())
+		_, err = s.conn.Send(ctx, append(commands, []string{"PEXPIREAT", s.key, fmt.Sprint(raised)})...)
+		return true, err
+	}
+	return s.transact(ctx, transaction{plan: plan, inDoubt: func() { inDoubt = true }})
 }
 
 // rename replaces the collection. It decides again, because the key may have been written since the comparison.
 func (s *staging) rename(ctx context.Context) error {
 	e := s.entry
-	return s.transact(ctx, func(ctx context.Context, at op.Timestamp) ([][]string, error) {
-		replies, err := s.conn.Send(ctx, []string{collections[e.Type].length, s.key}, []string{"KGET", e.Key, "META"})
-		if err != nil {
-			return nil, err
+	plan := func(ctx context.Context, at op.Timestamp) (bool, error) {
+		replies, err := s.conn.Send(ctx, []string{"EXISTS", s.key}, []string{"KGET", e.Key, "META"})
+		switch {
+		case err != nil:
+			return false, err
+		case replies[0].Int == 0 && e.inDoubt.writes():
+			e.outcome = Unchanged
+			return false, nil
+		case replies[0].Int == 0:
+			return false, errStagingGone
 		}
 		existing, err := parseStored(e.Key, at, &replies[1])
-		switch length := replies[0].Int; {
-		case err != nil:
-			return nil, err
-		case length == 0 && e.inDoubt.writes():
-			e.outcome = Unchanged
-			return nil, nil
-		case length != s.length:
-			return nil, errStagingChanged
+		if err != nil {
+			return false, err
 		}
 		s.decide(e, at.UnixMilli(), existing, false)
 		if !e.outcome.writes() {
-			return nil, nil
+			return false, nil
 		}
-		return [][]string{{"RENAME", s.key, e.Key}, e.expiryCommand()}, nil
-	}, func() { e.inDoubt = e.outcome })
+		_, err = s.conn.Send(ctx, []string{"RENAME", s.key, e.Key}, e.expiryCommand())
+		return true, err
+	}
+	return s.transact(ctx, transaction{plan: plan, inDoubt: func() { e.inDoubt = e.outcome }})
 }

@@ -8,6 +8,18 @@ import (
 	"kahuna/internal/app/remote"
 )
 
+// The highest values of the settings name-bytes-max and value-bytes-max.
+const (
+	nameBytesMax  = 8 << 10
+	valueBytesMax = 4 << 20
+)
+
+// The limits of a transaction: its writes, and the default of transaction-bytes-max.
+const (
+	transactionKeysMax      = 100_000
+	transactionBytesDefault = 64 << 20
+)
+
 // transactionTimeoutMax is the longest TIMEOUT of BEGIN.
 const transactionTimeoutMax = 5 * time.Minute
 
@@ -19,6 +31,9 @@ func begin(c *remote.Conn, options ...string) []string {
 
 // sizeError matches the words by which docs/reference/errors.md identifies a refusal for a size.
 var sizeError = regexp.MustCompile(`too large|\(limit \d+ bytes\)`)
+
+// elementError matches the refusals for a size that concern one name or value.
+var elementError = regexp.MustCompile(`ERR (name|value|stream entry|argument is) too large`)
 
 // tooLarge reports whether the server has refused a request or its reply for its size, so that a smaller one may succeed.
 func tooLarge(err error) bool {

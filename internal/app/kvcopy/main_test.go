@@ -40,6 +40,10 @@ type fixture struct {
 	untyped bool
 	// withoutMeta makes the server refuse KPREFIX META, as it does below cluster version 10.
 	withoutMeta bool
+
+	// diffs and divided are what the last import has reported.
+	diffs   string
+	divided error
 }
 
 func start(t *testing.T, args ...string) *fixture {
@@ -164,14 +168,29 @@ func (f *fixture) has(prefix, want string) {
 
 func (f *fixture) tryImport(o ImportOptions, content string) (ImportReport, error) {
 	f.t.Helper()
-	file, err := kvfile.Load(strings.NewReader(content))
+	f.diffs, f.divided = "", nil
+	o.Server, o.Progress, o.Divided = f.server, func(string, int, int) {}, func(reason error) { f.divided = reason }
+	o.Done = func(_ string, _ Outcome, diff string) error {
+		if diff != "" {
+			f.diffs += diff + "\n"
+		}
+		return nil
+	}
+	return Import(f.t.Context(), o, f.load(content))
+}
+
+func (f *fixture) load(content string) *kvfile.File {
+	f.t.Helper()
+	file, err := kvfile.Load(strings.NewReader(content), kvfile.Naming{})
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	defer file.Close()
-	o.Server, o.Done = f.server, func(string, Outcome) error { return nil }
-	return Import(f.t.Context(), o, file)
+	f.t.Cleanup(file.Close)
+	return file
 }
+
+// inBatches makes every change too large for one transaction.
+var inBatches = ImportOptions{costMax: 1}
 
 type counts map[Outcome]int
 
@@ -190,18 +209,39 @@ func (f *fixture) imports(o ImportOptions, content string, want counts) {
 	}
 }
 
-// staysUnchanged checks that action makes no new version.
-func (f *fixture) staysUnchanged(action func()) {
+// commits returns the number of transactions that write keys during an action.
+func (f *fixture) commits(action func()) int {
 	f.t.Helper()
 	since := f.now()
 	action()
+	timestamps := map[int64]bool{}
 	for end := f.now(); since < end; {
 		next, changes, err := f.other.Page(f.t.Context(), "KCHANGES", "", "SINCE", decimal(since), "KEYSONLY")
-		if err != nil || len(changes) > 0 {
-			f.t.Fatalf("got %d changes, and the error %v", len(changes), err)
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		for _, change := range changes {
+			timestamps[change.Parts[0].Int] = true
 		}
 		since = op.Timestamp(next.Int)
 	}
+	return len(timestamps)
+}
+
+// staysUnchanged checks that action makes no new version.
+func (f *fixture) staysUnchanged(action func()) {
+	f.t.Helper()
+	if n := f.commits(action); n > 0 {
+		f.t.Fatalf("got %d commits", n)
+	}
+}
+
+// settings returns the lines of strings under a prefix.
+func settings(prefix string, keys int, value string) (lines []string) {
+	for i := range keys {
+		lines = append(lines, str(fmt.Sprintf("%s%04d", prefix, i), value))
+	}
+	return lines
 }
 
 func file(lines ...string) string {

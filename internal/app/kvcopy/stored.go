@@ -14,9 +14,6 @@ import (
 	"kahuna/internal/op"
 )
 
-// typeStream is the type that a file cannot hold.
-const typeStream kvfile.Type = "stream"
-
 // collections has the commands of each type of collection.
 var collections = map[kvfile.Type]struct {
 	length, add string
@@ -45,8 +42,10 @@ type stored struct {
 	leased bool
 	// expireAt is in Unix milliseconds. 0 means never.
 	expireAt int64
-	// at is the timestamp of the read.
-	at op.Timestamp
+	// at is the timestamp of the read, and written that of the version.
+	at, written op.Timestamp
+	// unsorted keeps the fields of a hash that was read whole in their stored order.
+	unsorted bool
 }
 
 func decimal(ts op.Timestamp) string { return strconv.FormatUint(uint64(ts), 10) }
@@ -62,11 +61,11 @@ func parseStored(key string, at op.Timestamp, r *client.Reply) (*stored, error) 
 	if r.Nil() {
 		return nil, nil
 	}
-	value, ttl := r.Field("value"), r.Field("ttl-ms")
-	if value == nil || ttl == nil {
+	value, ttl, written := r.Field("value"), r.Field("ttl-ms"), r.Field("timestamp")
+	if value == nil || ttl == nil || written == nil {
 		return nil, remote.Malformed("KGET")
 	}
-	s := &stored{key: key, at: at, leased: r.Field("lease") != nil}
+	s := &stored{key: key, at: at, written: op.Timestamp(written.Int), leased: r.Field("lease") != nil}
 	if !value.Nil() {
 		s.value = value
 	}
@@ -82,7 +81,8 @@ func parseStored(key string, at op.Timestamp, r *client.Reply) (*stored, error) 
 }
 
 // elementsOf converts the parts of a reply. It sorts hashes and sets by name.
-func elementsOf(kind kvfile.Type, parts []client.Reply) (elements []kvfile.Element) {
+func (s *stored) elementsOf(parts []client.Reply) (elements []kvfile.Element) {
+	kind := s.kind
 	for i := 0; i < len(parts); i++ {
 		switch part := &parts[i]; {
 		case kind == kvfile.List:
@@ -96,7 +96,7 @@ func elementsOf(kind kvfile.Type, parts []client.Reply) (elements []kvfile.Eleme
 			i++
 		}
 	}
-	if collections[kind].scan != "" {
+	if collections[kind].scan != "" && !s.unsorted {
 		slices.SortFunc(elements, func(a, b kvfile.Element) int { return strings.Compare(a.Name, b.Name) })
 	}
 	return elements
@@ -107,7 +107,7 @@ func (s *stored) elements() []kvfile.Element {
 	if s.kind == kvfile.String {
 		return []kvfile.Element{{Value: s.value.Text}}
 	}
-	return elementsOf(s.kind, s.value.Parts)
+	return s.elementsOf(s.value.Parts)
 }
 
 // readSnapshot runs a command in the snapshot of s. Each call has its own transaction, so that any node can
@@ -132,14 +132,17 @@ func (s *stored) loadType(ctx context.Context, c *remote.Conn) error {
 		}
 		s.kind = kvfile.Type(reply.Text)
 	}
-	if _, known := collections[s.kind]; !known && s.kind != kvfile.String && s.kind != typeStream {
+	if _, known := collections[s.kind]; !known && s.kind != kvfile.String && s.kind != kvfile.Stream {
 		return fmt.Errorf("the type %q is unknown; use a newer kahuna", s.kind)
 	}
 	return nil
 }
 
-// eachElement calls each for the elements in the order of an export. The type must be known, and not a stream.
+// eachElement calls each for the elements in the order of an export. The type must be known.
 func (s *stored) eachElement(ctx context.Context, c *remote.Conn, each func(kvfile.Element) error) error {
+	if s.kind == kvfile.Stream {
+		return s.eachStreamRow(ctx, c, each)
+	}
 	p := pager{stored: s, cursor: "0", count: 1}
 	if s.value == nil {
 		length, err := s.readSnapshot(ctx, c, collections[s.kind].length, s.key)
@@ -211,7 +214,7 @@ func (p *pager) advance(reply *client.Reply) ([]kvfile.Element, error) {
 		}
 		p.cursor, reply = reply.Parts[0].Text, &reply.Parts[1]
 	}
-	page := elementsOf(p.kind, reply.Parts)
+	page := p.elementsOf(reply.Parts)
 	size := 0
 	for _, e := range page {
 		size += len(e.Name) + len(e.Value)

@@ -10,19 +10,42 @@ import (
 	"kahuna/internal/op"
 )
 
-// plan reads in a transaction that has begun at a timestamp, and returns the commands that it must write.
-type plan func(ctx context.Context, at op.Timestamp) (writes [][]string, err error)
+// A writer waits only for transaction-writer-wait-ms, so it can make every attempt of a long transaction conflict.
+// These are the numbers of conflicts that end a transaction which batches can replace, and one which they cannot.
+const (
+	optionalConflictsMax = 3
+	requiredConflictsMax = 20
+)
 
-// transact runs a plan and its writes in one transaction, and repeats that after a conflict or a server failure.
-// A plan must derive its writes from what it reads, because an attempt with an unknown outcome may have committed.
-// inDoubt is called after such an attempt. If its commit is still on the way, at most one of the two succeeds.
-func (im *importer) transact(ctx context.Context, p plan, inDoubt func()) error {
-	mode := "OPTIMISTIC"
+// fetchBytesMax bounds the names of a command, so that it fits the lowest request-bytes-max.
+const fetchBytesMax = 32 << 10
+
+// transaction is the work of transact.
+type transaction struct {
+	// plan reads and writes in a transaction that has begun at a timestamp. It must derive its writes from what it
+	// reads, because an attempt with an unknown outcome may have committed. If that commit is still on the way, at most
+	// one of the two succeeds.
+	plan func(ctx context.Context, at op.Timestamp) (wrote bool, err error)
+	// inDoubt is called after such an attempt.
+	inDoubt func()
+	// conflictsMax is 0 for no limit.
+	conflictsMax int
+}
+
+// transact runs a transaction, and repeats it after a conflict or a server failure.
+func (im *importer) transact(ctx context.Context, t transaction) error {
+	im.inTransaction = true
+	defer func() { im.inTransaction = false }()
+	mode, conflicts := "OPTIMISTIC", 0
 	err := im.conn.Repeat(ctx, func(ctx context.Context) error {
 		for {
-			err := im.attempt(ctx, mode, p, inDoubt)
+			err := im.attempt(ctx, mode, t)
 			if !remote.HasPrefix(err, "CONFLICT") || ctx.Err() != nil {
 				return err
+			}
+			conflicts++
+			if conflicts == t.conflictsMax {
+				return fmt.Errorf("other clients keep writing the keys; repeat the import when they are idle: %w", err)
 			}
 			mode = "PESSIMISTIC" // An optimistic transaction would keep conflicting with a busy writer.
 			// A failed COMMIT has ended the transaction, so the reply may be an error.
@@ -38,25 +61,17 @@ func (im *importer) transact(ctx context.Context, p plan, inDoubt func()) error 
 }
 
 // attempt is transact without retries. It checks the reply to every write before it commits, which MULTI would not allow.
-// A dry run needs no transaction, so it works for a user who may only read.
-func (im *importer) attempt(ctx context.Context, mode string, p plan, inDoubt func()) error {
-	start := begin(im.conn, mode)
-	if im.DryRun {
-		start = []string{"TIMESTAMP"}
-	}
-	replies, err := im.conn.Send(ctx, slices.Concat([][]string{start}, im.assertions())...)
+func (im *importer) attempt(ctx context.Context, mode string, t transaction) error {
+	replies, err := im.conn.Send(ctx, slices.Concat([][]string{begin(im.conn, mode)}, im.assertions())...)
 	if err != nil {
 		return err
 	}
-	writes, err := p(ctx, op.Timestamp(replies[0].Int))
-	if err != nil || im.DryRun {
+	wrote, err := t.plan(ctx, op.Timestamp(replies[0].Int))
+	if err != nil {
 		return err
 	}
-	if len(writes) == 0 {
+	if !wrote {
 		_, err := im.conn.Client.Do(ctx, "ROLLBACK")
-		return err
-	}
-	if _, err := im.conn.Send(ctx, writes...); err != nil {
 		return err
 	}
 	_, err = im.conn.Client.Do(ctx, "COMMIT")
@@ -65,9 +80,76 @@ func (im *importer) attempt(ctx context.Context, mode string, p plan, inDoubt fu
 		im.report.MayHaveWritten = true
 	case client.Uncertain(err):
 		im.report.MayHaveWritten, im.report.InDoubt = true, true
-		inDoubt()
+		t.inDoubt()
 	}
 	return err
+}
+
+// noteDoubt remembers the outcomes of an attempt that may have committed.
+func noteDoubt(entries []*entry) {
+	for _, e := range entries {
+		if e.outcome.writes() {
+			e.inDoubt = e.outcome
+		}
+	}
+}
+
+// importBatch compares and writes entries in one transaction.
+func (im *importer) importBatch(ctx context.Context, batch []*entry, conflictsMax int) error {
+	plan := func(ctx context.Context, at op.Timestamp) (bool, error) {
+		if err := im.fetch(ctx, batch); err != nil {
+			return false, err
+		}
+		if err := im.compare(ctx, at, batch); err != nil {
+			return false, err
+		}
+		return im.write(ctx, batch)
+	}
+	return im.transact(ctx, transaction{plan, func() { noteDoubt(batch) }, conflictsMax})
+}
+
+// fetch reads keys in a transaction, which fetches those of one command together and keeps them for its later commands.
+func (im *importer) fetch(ctx context.Context, entries []*entry) error {
+	for len(entries) > 0 {
+		n := fitting(entries, func(e *entry) int { return len(e.Key) }, fetchBytesMax)
+		n = min(n, batchKeysMax)
+		exists := []string{"EXISTS"}
+		for _, e := range entries[:n] {
+			exists = append(exists, e.Key)
+		}
+		if _, err := im.conn.Client.Do(ctx, exists...); err != nil {
+			return err
+		}
+		entries = entries[n:]
+	}
+	return nil
+}
+
+// write carries out the outcomes of entries in a transaction, unless a key has drifted.
+func (im *importer) write(ctx context.Context, entries []*entry) (wrote bool, err error) {
+	if drifted := driftedKeys(entries); len(drifted) > 0 {
+		return false, DriftError(drifted)
+	}
+	var p pipeline
+	for _, e := range entries {
+		if !e.outcome.writes() {
+			continue
+		}
+		wrote = true
+		err := im.replace(e, func(commands ...[]string) (err error) {
+			p.add(e, commands...)
+			if p.cost >= batchCostMax {
+				_, err = p.send(ctx, im.conn)
+				p = pipeline{}
+			}
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+	_, err = p.send(ctx, im.conn)
+	return wrote, err
 }
 
 func (im *importer) assertions() (commands [][]string) {

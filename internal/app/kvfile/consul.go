@@ -1,24 +1,44 @@
 package kvfile
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
-// addConsulKey adds an element of the array that consul kv export writes.
+// addConsulKey adds an element of an array that consul kv import reads, such as the output of consul kv export or of
+// Consul's HTTP API. Like Consul, it ignores the case of the members' names, and takes null or no value as empty.
 func (p *parser) addConsulKey(o *object) error {
-	// Only the flags distinguish it from an element of etcd's "kvs", whose key is in base64.
-	if !o.has("flags") {
-		return fmt.Errorf(`line %d: the object has no "flags", so it is not a key of Consul; %s`, o.line, knownFormats)
+	if o.has("mod_revision") {
+		return fmt.Errorf(`line %d: the object is a key of etcd; keep the object around its "kvs"`, o.line)
+	}
+	o.members = slices.DeleteFunc(o.members, func(m member) bool { return m.kind == 'n' })
+	for i := range o.members {
+		o.members[i].name = strings.ToLower(o.members[i].name)
+	}
+	if !o.has("key") {
+		return fmt.Errorf(`line %d: the object has no "key", so it is not a key of Consul; %s`, o.line, knownFormats)
 	}
 	r := Record{Line: o.line, Type: String, Key: o.takeString("key")}
 	o.key = r.Key
-	r.Value = o.takeBase64("value")
-	if o.takeNonzero("flags") {
-		p.file.Flagged.Add(r.Key)
+	if o.has("value") {
+		r.Value = o.takeBase64("value")
 	}
-	// Consul Enterprise adds these. Equal names from several namespaces fail as duplicates.
-	o.take("namespace")
-	o.take("partition")
+	flagged := o.takeNonzero("flags")
+	session, _ := o.take("session")
+	// Equal names from several namespaces of Consul Enterprise fail as duplicates.
+	for _, name := range []string{"namespace", "partition", "createindex", "modifyindex", "lockindex"} {
+		o.take(name)
+	}
 	if err := o.finish(); err != nil {
 		return err
+	}
+	if session.text != "" {
+		p.file.Leased.Add(r.Key)
+		return nil
+	}
+	if flagged {
+		p.file.Flagged.Add(r.Key)
 	}
 	return p.file.add(r)
 }

@@ -2,6 +2,7 @@ package kvfile
 
 import (
 	"io"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -26,13 +27,16 @@ func (t *Tally) Add(key string) {
 // File is a private copy of the records of a valid file, so a later change of that file has no effect.
 // No key occurs twice in it, and no field or member twice in a key.
 type File struct {
-	// Keys is the number of keys that have records.
-	Keys int
-	// Leased counts etcd's keys on a lease, which have no records.
+	// Keys is the number of keys and sequences that have records, and Sequences that of the latter.
+	Keys, Sequences int
+	// Native is set for an export of Kahuna, and Incomplete if its end mark says that it lacks keys.
+	Native, Incomplete bool
+	// Leased counts etcd's keys on a lease and Consul's keys with a session, which have no records.
 	Leased Tally
 	// Flagged counts Consul's keys whose flags are not 0. Their records lack the flags.
 	Flagged Tally
 
+	naming  Naming
 	records spool
 	names   nameLog
 	// last is the record that was added last.
@@ -42,13 +46,29 @@ type File struct {
 	buffer                   []byte
 }
 
+// Naming changes and restricts the names of a file. Each must begin with From, which To replaces, and then with Within.
+type Naming struct{ From, To, Within string }
+
+// apply returns the name of a record.
+func (n Naming) apply(r Record) (string, error) {
+	rest, found := strings.CutPrefix(r.Key, n.From)
+	if !found {
+		return "", r.Errorf("the name does not begin with %.200q, which is to be renamed; correct or remove the key", n.From)
+	}
+	r.Key = n.To + rest
+	if !strings.HasPrefix(r.Key, n.Within) {
+		return "", r.Errorf("the name does not begin with %.200q, which is to be replaced; correct or remove the key", n.Within)
+	}
+	return r.Key, nil
+}
+
 // Load reads and checks a whole file of any known format. The caller must close the result.
-func Load(r io.Reader) (*File, error) {
+func Load(r io.Reader, n Naming) (*File, error) {
 	in, err := newInput(r)
 	if err != nil {
 		return nil, err
 	}
-	f := &File{}
+	f := &File{naming: n}
 	f.records.memoryMax, f.names.entries.memoryMax = spoolMemoryMax, spoolMemoryMax
 	defer f.names.entries.close()
 	p := parser{in: in, decoder: jsontext.NewDecoder(in), file: f}
@@ -82,13 +102,31 @@ func (f *File) CheckSizes(nameBytesMax, valueBytesMax int) error {
 	return nil
 }
 
-func valueBytes(r Record) int { return max(len(r.Name), len(r.Value)) }
+func valueBytes(r Record) int {
+	if r.Type.IsRow() {
+		return 0 // The server checks an entry as a whole.
+	}
+	return max(len(r.Name), len(r.Value))
+}
 
-func (f *File) add(r Record) error {
+func (f *File) add(r Record) (err error) {
+	r.Key, err = f.naming.apply(r)
+	if err == nil && r.Type == Stream {
+		err = checkStreamOrder(r, f.last)
+	}
+	if err != nil {
+		return err
+	}
 	at := Position(f.records.size)
 	switch {
 	case r.Key == "":
 		return r.Errorf("a name must not be empty")
+	case r.Type == Sequence:
+		f.Keys++
+		f.Sequences++
+		if err := f.names.add(at, "", r.Key); err != nil {
+			return err
+		}
 	case !r.Continues(f.last):
 		f.Keys++
 		if err := f.names.add(at, r.Key); err != nil {

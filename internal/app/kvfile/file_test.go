@@ -49,7 +49,7 @@ func sample(t *testing.T) string {
 // load returns a valid file and its records without their lines.
 func load(t *testing.T, content string) (*File, []Record) {
 	t.Helper()
-	f, err := Load(strings.NewReader(content))
+	f, err := Load(strings.NewReader(content), Naming{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,13 +77,13 @@ func utf16Text(order unicode.Endianness, mark unicode.BOMPolicy, s string) strin
 
 func TestWriterMatchesTheSample(t *testing.T) {
 	var out strings.Builder
-	w := NewWriter(&out)
+	w := NewWriter(&out, false)
 	for _, r := range sampleRecords {
 		if err := w.Write(r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.Finish(); err != nil || out.String() != sample(t) {
+	if err := w.Finish(0); err != nil || out.String() != sample(t) {
 		t.Errorf("got %v and\n%s", err, &out)
 	}
 }
@@ -120,8 +120,86 @@ func TestEtcdAndConsul(t *testing.T) {
 		t.Errorf("Consul: got %+v, and %v with flags", got, f.Flagged)
 	}
 	for _, empty := range []string{"[]", `{"header":{"revision":1}}`, `{"count":2,"header":{},"kvs":[]}`, export()} {
-		if _, got := load(t, empty); got != nil {
+		if f, got := load(t, empty); got != nil || f.Native != (empty == export()) {
 			t.Errorf("%s has %+v", empty, got)
+		}
+	}
+}
+
+func TestFilesThatConsulImports(t *testing.T) {
+	want := []Record{{Key: "a", Type: String, Element: Element{Value: "1"}}, {Key: "b/", Type: String}}
+	for content, sessions := range map[string]int{
+		`[{"key":"a","value":"MQ=="},{"key":"b/"}]`: 0,
+		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":"MQ==","CreateIndex":5,"ModifyIndex":6},{"Key":"b/","Flags":0,"Value":null},` +
+			`{"Key":"leader","Flags":3,"Value":"MQ==","Session":"4ca8e74b"}]`: 1,
+	} {
+		if f, got := load(t, content); !slices.Equal(got, want) || f.Leased.Count != sessions || f.Flagged.Count != 0 {
+			t.Errorf("%s: got %+v, and %v with a session", content, got, f.Leased)
+		}
+	}
+}
+
+// testdata/format2.jsonl is stored data: never change it.
+func TestStreamsAndSequences(t *testing.T) {
+	content, err := os.ReadFile("testdata/format2.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, records := load(t, string(content))
+	var out strings.Builder
+	w := NewWriter(&out, true)
+	for _, r := range records {
+		w.Write(r)
+	}
+	if err := w.Finish(0); err != nil || out.String() != string(content) || f.Keys != 6 || f.Sequences != 3 {
+		t.Errorf("got %v, %d keys, %d sequences, and\n%s", err, f.Keys, f.Sequences, &out)
+	}
+	if got := records[len(records)-3].Columns(); !slices.Equal(got, []string{"0", "-5", "-100", "0", "true", "-10"}) {
+		t.Errorf("a sequence has the columns %q", got)
+	}
+}
+
+func TestEndMarkCountsMissingKeys(t *testing.T) {
+	for missing := range 2 {
+		var out strings.Builder
+		NewWriter(&out, false).Finish(missing)
+		if f, _ := load(t, out.String()); f.Incomplete != (missing > 0) {
+			t.Errorf("%q: got %v", &out, f.Incomplete)
+		}
+	}
+}
+
+func TestNaming(t *testing.T) {
+	for _, x := range []struct {
+		naming Naming
+		want   string
+	}{
+		{Naming{From: "a", To: "x/"}, `line 3: key "b": the name does not begin with "a", which is to be renamed`},
+		{Naming{To: "x/", Within: "x/a"}, `line 3: key "x/b": the name does not begin with "x/a", which is to be replaced`},
+		{Naming{To: "x/", Within: "x/"}, "x/a"},
+	} {
+		f, err := Load(strings.NewReader(consulSample), x.naming)
+		got := fmt.Sprint(err)
+		if err == nil {
+			r, _ := f.At(0).Next()
+			got = r.Key
+		}
+		if !strings.HasPrefix(got, x.want) {
+			t.Errorf("%+v: got %s, want %s", x.naming, got, x.want)
+		}
+	}
+}
+
+// The parser refuses a large object of another format before it has read much of it.
+func TestLargeObjectOfAnotherFormat(t *testing.T) {
+	var members strings.Builder
+	for i := range 400_000 {
+		fmt.Fprintf(&members, `"id%d":1,`, i)
+	}
+	for _, start := range []string{"{", `{"flags":{`, `[{`, `[{"key":"a","value":[{`, `{"header":{`, `{"kvs":[{`, `{"kahuna-export":1}{`} {
+		in := strings.NewReader(start + members.String())
+		if _, err := Load(in, Naming{}); !strings.Contains(fmt.Sprint(err), "more members than") || in.Len() < members.Len()/2 {
+			t.Errorf("%s: got %v with %d bytes left", start, err, in.Len())
 		}
 	}
 }
@@ -130,7 +208,7 @@ func TestEveryCutIsRefused(t *testing.T) {
 	whole := strings.TrimSpace(sample(t))
 	for _, content := range []string{whole, etcdSample, consulSample, utf16Text(unicode.LittleEndian, unicode.UseBOM, whole)} {
 		for n := range len(content) {
-			if _, err := Load(strings.NewReader(content[:n])); err == nil {
+			if _, err := Load(strings.NewReader(content[:n]), Naming{}); err == nil {
 				t.Fatalf("accepted %q", content[:n])
 			}
 		}
@@ -140,12 +218,15 @@ func TestEveryCutIsRefused(t *testing.T) {
 func TestInvalidFiles(t *testing.T) {
 	const a, b = `{"key":"a","value":"1"}`, `{"key":"b","value":"1"}`
 	const field, element = `{"key":"a","type":"hash","field":"f","value":"1"}`, `{"key":"a","type":"list","value":"1"}`
+	const state = `{"key":"a","type":"stream","part":"state","last-id":"1-0","entries-added":"1","max-deleted-id":"0-0"}`
+	const entry = `{"key":"a","type":"stream","part":"entry","id":"1-0","field":"f","value":"v"}`
+	const sequence = `{"key":"a","type":"sequence","start":1,"step":1,"min":1,"max":"9","cycle":false}`
 	loneSurrogate := strings.Replace(utf16Text(unicode.LittleEndian, unicode.UseBOM, export(`{"key":"a","value":"#"}`)), "#\x00", "\x00\xd8", 1)
 	for _, x := range []struct{ content, want string }{
 		{" \n", "the file is empty"},
 		{"a\nvalue\n", "line 1: this is not an export"},
 		{a, "line 1: no export begins with this object"},
-		{`{"kahuna-export":2,"new":1}`, `format "2", and this release reads format 1`},
+		{`{"kahuna-export":3,"new":1}`, `format "3", and this release reads formats 1 and 2`},
 		{`{"kahuna-export":1}` + "\n" + a + "\n", "line 2: the file is cut off"},
 		{export(a, export(b)), "line 3: another export begins"},
 		{export(a) + "\n" + b, "line 4: more follows the end"},
@@ -165,7 +246,16 @@ func TestInvalidFiles(t *testing.T) {
 		{export(`{"key":"\u001b"}`), `key "\x1b": "value" is missing`},
 		{export(`{"key":"","value":"1"}`), "must not be empty"},
 		{export(`{"key":"a","value-base64":"M"}`), "must be in base64"},
-		{export(`{"key":"a","type":"stream"}`), `the type "stream"`},
+		{export(`{"key":"a","type":"graph"}`), `the type "graph"`},
+		{export(`{"key":"a","type":"stream","part":"sequence"}`), `"part" must be one of`},
+		{export(entry), `the part "entry" is out of place`},
+		{export(state, state), `line 3: key "a": the part "state" is out of place`},
+		{export(state, entry, `{"key":"a","type":"stream","part":"consumer","group":"g","consumer":"c"}`), `"consumer" is out of place`},
+		{export(state, strings.Replace(entry, "1-0", "*", 1)), `"id" must be an ID`},
+		{export(sequence, a, sequence), "line 4: key \"a\": line 2 has the same key"},
+		{export(strings.Replace(sequence, `"9"`, "9e18", 1)), `"max" must be an integer`},
+		{export(strings.Replace(sequence, "false", `"no"`, 1)), `"cycle" must be true or false`},
+		{export(strings.Replace(sequence, "}", `,"expires":"2030-01-01T00:00:00Z"}`, 1)), `unexpected member "expires"`},
 		{export(`{"key":"a","type":"zset","member":"m","score":"NaN"}`), `"score" must be a number`},
 		{export(a, a), `line 3: key "a": line 2 has the same key`},
 		{export(b, a, b), `line 4: key "b": line 2 has the same key`},
@@ -178,10 +268,13 @@ func TestInvalidFiles(t *testing.T) {
 		{`{"header":{},"count":1}`, "without --count-only"},
 		{`{"header":{},"deleted":1}`, `unexpected member "deleted"`},
 		{strings.Replace(etcdSample, "Yg==", "YQ==", 1), "has the same key"},
-		{`[{"key":"YQ==","value":"YQ=="}]`, "not a key of Consul"},
+		{`[{"key":"YQ==","mod_revision":2,"value":"YQ=="}]`, "a key of etcd"},
+		{`[{"key":"YQ==","version":1,"value":"YQ=="}]`, `unexpected member "version"`},
+		{`[{"key":"a","vlaue":"YQ=="}]`, `unexpected member "vlaue"`},
+		{`[{"name":"a"}]`, "not a key of Consul"},
 		{strings.Replace(consulSample, `""`, `"plain text"`, 1), `line 3: key "b": "value" must be in base64`},
 	} {
-		if _, err := Load(strings.NewReader(x.content)); !strings.Contains(fmt.Sprint(err), x.want) {
+		if _, err := Load(strings.NewReader(x.content), Naming{}); !strings.Contains(fmt.Sprint(err), x.want) {
 			t.Errorf("%q: got %v, want %q", x.content, err, x.want)
 		}
 	}
@@ -198,7 +291,7 @@ func (letters) Read(p []byte) (int, error) {
 }
 
 func TestEndlessValue(t *testing.T) {
-	_, err := Load(io.MultiReader(strings.NewReader(`{"kahuna-export":1}{"key":"`), letters{}))
+	_, err := Load(io.MultiReader(strings.NewReader(`{"kahuna-export":1}{"key":"`), letters{}), Naming{})
 	if !errors.Is(err, errLongObject) {
 		t.Errorf("got %v", err)
 	}
@@ -230,7 +323,7 @@ func TestLargeFileIsSpooled(t *testing.T) {
 	}
 	t.Setenv("TMPDIR", dir+"/missing")
 	load(t, sample(t))
-	if _, err := Load(strings.NewReader(export(lines...))); !errors.As(err, new(*StorageError)) {
+	if _, err := Load(strings.NewReader(export(lines...)), Naming{}); !errors.As(err, new(*StorageError)) {
 		t.Errorf("without a temporary directory, got %v", err)
 	}
 }

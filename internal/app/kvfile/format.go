@@ -7,13 +7,19 @@ import (
 )
 
 // The export format is stored data, so every later release must read what this one writes. A change that
-// the present reader would refuse needs a new formatVersion.
-const formatVersion = 1
+// the present reader would refuse needs a new version.
+const (
+	plainVersion = "1"
+	// rowsVersion adds streams and sequences.
+	rowsVersion = "2"
+)
 
 // The members of the first and the last object of an export.
 const (
 	headerMember = "kahuna-export"
 	endMember    = "kahuna-export-end"
+	// missingMember counts the keys that an export should have, and lacks.
+	missingMember = "missing"
 )
 
 // base64Suffix ends the name of a member whose bytes are not UTF-8.
@@ -28,6 +34,8 @@ var layouts = map[Type]layout{
 	List:      {value: "value"},
 	Set:       {name: "member"},
 	SortedSet: {name: "member", value: "score"},
+	Stream:    {},
+	Sequence:  {},
 }
 
 // lastDateMilli is the end of the year 9999. RFC 3339 cannot express a later time.

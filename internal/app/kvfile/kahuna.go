@@ -1,15 +1,12 @@
 package kvfile
 
-import (
-	"fmt"
-	"strconv"
-)
+import "fmt"
 
 // parseExport reads the rest of an export of Kahuna, up to its end mark.
 func (p *parser) parseExport(header *object) error {
 	version, _ := header.take(headerMember)
-	if version.text != strconv.Itoa(formatVersion) {
-		return fmt.Errorf("line %d: the export has format %.20q, and this release reads format %d; correct the line, or use a newer kahuna", header.line, version.text, formatVersion)
+	if version.text != plainVersion && version.text != rowsVersion {
+		return fmt.Errorf("line %d: the export has format %.20q, and this release reads formats 1 and 2; correct the line, or use a newer kahuna", header.line, version.text)
 	}
 	if err := header.finish(); err != nil {
 		return err
@@ -20,6 +17,7 @@ func (p *parser) parseExport(header *object) error {
 			return err
 		}
 		if _, isEnd := o.take(endMember); isEnd {
+			p.file.Incomplete = o.takeNonzero(missingMember)
 			return o.finish()
 		}
 		if o.has(headerMember) {
@@ -43,7 +41,10 @@ func takeRecord(o *object) Record {
 	}
 	l, known := layouts[r.Type]
 	if !known {
-		o.failf("the type %.50q is not string, hash, list, set or zset", r.Type)
+		o.failf("the type %.50q is not string, hash, list, set, zset, stream or sequence", r.Type)
+	}
+	if r.Type.IsRow() {
+		r.Element = takeRow(o, r.Type)
 	}
 	if l.name != "" {
 		r.Name = takeBytes(o, l.name)
@@ -53,7 +54,7 @@ func takeRecord(o *object) Record {
 	} else if l.value != "" {
 		r.Value = takeBytes(o, l.value)
 	}
-	if o.has("expires") {
+	if o.has("expires") && r.Type != Sequence {
 		r.ExpireAt = takeExpiry(o)
 	}
 	return r

@@ -12,6 +12,10 @@ import (
 
 const knownFormats = "the file must be the output of kahuna kv export, consul kv export, or etcdctl get --prefix -w json"
 
+// objectTokensMax bounds the members of an object, and the tokens of a nested value, which the decoder remembers in order
+// to find repeated names. The objects of the known formats are far smaller.
+const objectTokensMax = 100
+
 var errAfterEnd = errors.New("more follows the end of the export; move it before the end, or import each export by itself")
 
 // parser reads the JSON of all formats as a stream. Unlike encoding/json, its decoder refuses invalid UTF-8 and
@@ -59,7 +63,7 @@ func (p *parser) refuseStart() error {
 	case err != nil && !invalid:
 		return err
 	}
-	return fmt.Errorf("line %d: this is not an export; %s, in UTF-8", p.line(), knownFormats)
+	return fmt.Errorf("line %d: this is not an export; %s, in UTF-8 and without comments", p.line(), knownFormats)
 }
 
 // parseObjects reads an export of Kahuna or a reply of etcd. If the first object begins neither, it returns that object.
@@ -71,6 +75,7 @@ func (p *parser) parseObjects() (other *object, err error) {
 	case first.has("header") || first.has("kvs"):
 		return nil, checkEtcdReply(first)
 	case first.has(headerMember):
+		p.file.Native = true
 		return nil, p.parseExport(first)
 	}
 	return first, nil
@@ -119,6 +124,9 @@ func (p *parser) readObject(readKVs func() error) (*object, error) {
 	}
 	o := &object{line: p.line()}
 	for p.decoder.PeekKind() != '}' {
+		if len(o.members) == objectTokensMax {
+			return nil, p.errLargeObject()
+		}
 		name, err := p.readToken()
 		if err != nil {
 			return nil, err
@@ -129,7 +137,7 @@ func (p *parser) readObject(readKVs func() error) (*object, error) {
 		case m.name == "kvs" && readKVs != nil:
 			err = readKVs()
 		case m.kind == '{' || m.kind == '[':
-			err = p.explain(p.decoder.SkipValue())
+			err = p.skipNested()
 		default:
 			m.text, err = p.readText()
 		}
@@ -139,6 +147,21 @@ func (p *parser) readObject(readKVs func() error) (*object, error) {
 		o.members = append(o.members, m)
 	}
 	return o, p.expect('}')
+}
+
+// skipNested reads an object or an array.
+func (p *parser) skipNested() error {
+	depth := p.decoder.StackDepth()
+	for range objectTokensMax {
+		if _, err := p.readToken(); err != nil || p.decoder.StackDepth() == depth {
+			return err
+		}
+	}
+	return p.errLargeObject()
+}
+
+func (p *parser) errLargeObject() error {
+	return fmt.Errorf("line %d: the object has more members than any of an export; %s", p.line(), knownFormats)
 }
 
 // readText reads a value that is neither an object nor an array.

@@ -19,9 +19,12 @@ const (
 	List      Type = "list"
 	Set       Type = "set"
 	SortedSet Type = "zset"
+	Stream    Type = "stream"
+	// Sequence is no type of a key. A sequence and a key may have the same name.
+	Sequence Type = "sequence"
 )
 
-// Element is a string, or one element of a collection.
+// Element is a string, one element of a collection, or a Row.
 type Element struct {
 	// Name is the field of a hash, or the member of a set or sorted set.
 	Name string
@@ -42,12 +45,17 @@ type Record struct {
 
 // Continues reports whether r is a further element of the collection of previous.
 func (r Record) Continues(previous Record) bool {
-	return r.Type != String && r.Type == previous.Type && r.Key == previous.Key
+	single := r.Type == String || r.Type == Sequence
+	return !single && r.Type == previous.Type && r.Key == previous.Key
 }
 
-// Errorf returns an error that names the line and the key of r.
+// Errorf returns an error that names the key of r, and its line if it has one.
 func (r Record) Errorf(format string, args ...any) error {
-	return fmt.Errorf("line %d: key %.200q: %w", r.Line, r.Key, fmt.Errorf(format, args...))
+	err := fmt.Errorf("key %.200q: %w", r.Key, fmt.Errorf(format, args...))
+	if r.Line == 0 {
+		return err
+	}
+	return fmt.Errorf("line %d: %w", r.Line, err)
 }
 
 // NormalScore returns a spelling of a score that is the same for equal scores. ok is false if the text is no score.

@@ -16,10 +16,14 @@ type Writer struct {
 	line []byte
 }
 
-// NewWriter begins an export.
-func NewWriter(w io.Writer) *Writer {
+// NewWriter begins an export. hasRows says whether it has a stream or a sequence.
+func NewWriter(w io.Writer, hasRows bool) *Writer {
+	version := plainVersion
+	if hasRows {
+		version = rowsVersion
+	}
 	out := bufio.NewWriterSize(w, 64<<10)
-	fmt.Fprintf(out, "{%q:%d}\n", headerMember, formatVersion) // A later write returns the error.
+	fmt.Fprintf(out, "{%q:%s}\n", headerMember, version) // A later write returns the error.
 	return &Writer{out: out}
 }
 
@@ -29,6 +33,9 @@ func (w *Writer) Write(r Record) error {
 	w.addMember("key", r.Key)
 	if r.Type != String {
 		w.addMember("type", string(r.Type))
+	}
+	if r.Type.IsRow() {
+		w.addRow(r)
 	}
 	l := layouts[r.Type]
 	if l.name != "" {
@@ -46,10 +53,26 @@ func (w *Writer) Write(r Record) error {
 	return err
 }
 
-// Finish marks the export as complete, and flushes it. Load refuses an export without that mark.
-func (w *Writer) Finish() error {
-	fmt.Fprintf(w.out, "{%q:true}\n", endMember)
+// Finish writes the end mark, with the number of keys that the export lacks, and flushes the export. Load refuses an
+// export without that mark.
+func (w *Writer) Finish(missing int) error {
+	fmt.Fprintf(w.out, "{%q:true", endMember)
+	if missing > 0 {
+		fmt.Fprintf(w.out, ",%q:%d", missingMember, missing)
+	}
+	w.out.WriteString("}\n")
 	return w.out.Flush()
+}
+
+func (w *Writer) addRow(r Record) {
+	if r.Type == Stream {
+		w.addMember("part", r.Name)
+	}
+	for i, value := range r.Columns() {
+		if c := columns[r.Name][i]; value != "" || c.form != optionalInteger {
+			w.addMember(c.member, value)
+		}
+	}
 }
 
 func (w *Writer) addMember(name, value string) {
