@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,6 +15,10 @@ const leaseDescription = `The keys are written in one transaction before the com
 deleted together when the command exits, or --ttl after this process dies. The command's environment has
 KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS.
 
+With --check, the keys exist only while that shell command succeeds. They are written after a success, and
+removed after three failures in a row. SIGTERM, SIGINT and SIGQUIT remove them for good, and reach the command
+after the removal, or after 2s.
+
 With --id, an existing lease is continued with its keys, locks and length, and revoked when the command exits.
 
 Standard streams, signals, renewal and the stopping of the command work as in kahuna lock.
@@ -23,7 +28,8 @@ Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it cou
 65 rejected by the server; 77 permission denied.
 
 EXAMPLES:
-   kahuna lease --key "service/web/$(uuidgen)=10.0.0.7:80" -- ./serve    # registered while it runs, under a key of its own`
+   kahuna lease --key "service/web/$(uuidgen)=10.0.0.7:80" -- ./serve    # registered while it runs, under a key of its own
+   kahuna lease --key "service/web/$(uuidgen)=10.0.0.7:80" --check 'curl -fsS 10.0.0.7/health' -- ./serve`
 
 // keyList collects repeated --key flags. Unlike a slice flag, it does not split values at commas.
 type keyList []lockrun.Key
@@ -45,6 +51,9 @@ func leaseCommand() *cli.Command {
 		&cli.GenericFlag{Name: "key", Usage: "a key as `NAME=VALUE` that exists while the command runs; can be repeated", Value: &keys, DefaultText: "none"},
 		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the keys stay if this process dies", Value: lockrun.TTLDefault},
 		&cli.Int64Flag{Name: "id", Usage: "continue the live lease with this `ID` instead of granting one", DefaultText: "a new lease"},
+		&cli.StringFlag{Name: "check", Usage: "keep the keys only while this shell `COMMAND` succeeds"},
+		&cli.DurationFlag{Name: "check-interval", Usage: "time between the starts of two checks", Value: time.Second},
+		&cli.DurationFlag{Name: "check-timeout", Usage: "time after which a check is killed and counts as a failure", Value: 5 * time.Second},
 		graceFlag(), onLostFlag("lease"),
 		spreadFlag(),
 	}, clientFlags()...)
@@ -63,8 +72,32 @@ func leaseCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
+			o.Check, err = checkOption(c, keys)
+			if err != nil {
+				return usage(err)
+			}
 			return runFailure(withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lease(c.ctx, o, c.Int64("id"), keys) }))
 		})
 	command.Description = leaseDescription
 	return command
+}
+
+// checkOption returns the check that the flags describe.
+func checkOption(c *invocation, keys keyList) (lockrun.Check, error) {
+	check := lockrun.Check{Command: c.String("check"), Interval: c.Duration("check-interval"), Timeout: c.Duration("check-timeout")}
+	switch {
+	case !c.IsSet("check") && (c.IsSet("check-interval") || c.IsSet("check-timeout")):
+		return check, errors.New("--check-interval and --check-timeout need --check")
+	case !c.IsSet("check"):
+		return check, nil
+	case strings.TrimSpace(check.Command) == "":
+		return check, errors.New("--check is empty; give a shell command that succeeds while the program serves")
+	case len(keys) == 0:
+		return check, errors.New("--check needs at least one --key to write and remove")
+	case check.Interval <= 0:
+		return check, fmt.Errorf("--check-interval must be positive, not %v", check.Interval)
+	case check.Timeout <= 0:
+		return check, fmt.Errorf("--check-timeout must be positive, not %v", check.Timeout)
+	}
+	return check, nil
 }

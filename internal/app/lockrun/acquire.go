@@ -37,9 +37,6 @@ func Lock(ctx context.Context, o Options, r client.LockRequest, outer []Hold) er
 	})
 }
 
-// Key is a key that exists while the command runs.
-type Key struct{ Name, Value string }
-
 const (
 	// grantTimeout bounds the grant of a lease and its first renewal. Each takes up to 4.5 s on the slowest healthy disks.
 	grantTimeout = 10 * time.Second
@@ -49,13 +46,21 @@ const (
 
 // Lease grants a lease for o.TTL, or adopts the one with an ID other than 0. It then attaches keys to
 // the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
+// With o.Check, the keys exist only while that check succeeds.
 func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
 		lease, err := grantOrAdopt(ctx, pool, o.TTL, id)
 		if err != nil {
 			return nil, err
 		}
-		if err = attach(ctx, pool, lease, keys); err == nil {
+		leased := leasedKeys{pool, lease, keys}
+		write := leased.attach
+		var checked *registration
+		if o.Check.Command != "" {
+			write = leased.prepare
+			checked = &registration{check: o.Check, run: o.Check.run, update: leased.update}
+		}
+		if err = setUp(ctx, lease, write); err == nil {
 			err = context.Cause(lease.Context())
 		}
 		if err != nil {
@@ -64,7 +69,7 @@ func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
 			}
 			return nil, err
 		}
-		return &held{renewer: lease, noun: "lease", ttl: lease.TTL(), release: lease.Revoke, environ: []string{
+		return &held{renewer: lease, noun: "lease", ttl: lease.TTL(), release: lease.Revoke, registration: checked, environ: []string{
 			fmt.Sprint("KAHUNA_LEASE_ID=", lease.ID()),
 			fmt.Sprint("KAHUNA_LEASE_TTL_MS=", lease.TTL().Milliseconds()),
 		}}, nil
@@ -84,19 +89,10 @@ func grantOrAdopt(ctx context.Context, pool *client.Pool, ttl time.Duration, id 
 	return lease, nil
 }
 
-func attach(ctx context.Context, pool *client.Pool, lease *client.Lease, keys []Key) error {
-	if len(keys) == 0 {
-		return nil
-	}
+// setUp runs the first write of the keys of a lease within attachTimeout.
+func setUp(ctx context.Context, lease *client.Lease, write func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 	defer context.AfterFunc(lease.Context(), cancel)() // An outage ends the lease before the timeout.
-	return pool.Txn(ctx, func(tx *client.Tx) error {
-		for _, k := range keys {
-			if _, err := tx.Set(ctx, k.Name, k.Value, client.WithLease(lease.ID())); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return write(ctx)
 }

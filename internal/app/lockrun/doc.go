@@ -22,5 +22,7 @@
 //  3. If the command has succeeded, its daemons are no part of the job. They include what it has started since the signal.
 //  4. After a loss, or the death of the holder, all descendants are stopped.
 //
+// The check of a lease is no part of the job. The holder runs each check under a further guardian.
+//
 // Neither process protects against a pause of the whole machine; the fencing token covers that case.
 package lockrun

@@ -17,13 +17,17 @@ func IsGuardian() bool {
 	return len(os.Args) == 2 && slices.Contains(os.Environ(), proctree.HelperEnviron)
 }
 
-// Guard runs the job of the parent process, and returns the guardian's exit code.
+// Guard runs the job or a check of the parent process, and returns the guardian's exit code.
 func Guard() int {
+	setName(proctree.GuardianName)
+	if os.Args[1] == checkArgument {
+		os.Stdout.WriteString(guardCheck())
+		return 0
+	}
 	fd, err := strconv.Atoi(os.Args[1])
 	if err != nil {
 		return exit.Usage
 	}
-	setName(proctree.GuardianName)
 	socket := openSocket(fd)
 	send, decoder := sender(socket), gob.NewDecoder(socket)
 	signals := listen(slices.Concat(ending, informational, []os.Signal{proctree.OuterLoss}))

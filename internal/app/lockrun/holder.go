@@ -25,6 +25,8 @@ type holder struct {
 	log      *messageLog
 	send     func(any) // to the guardian
 	witness  *witness  // nil without a terminal or a shell
+	// registration is nil without a check.
+	registration *registration
 	// interrupted is set once SIGINT has arrived.
 	interrupted bool
 }
@@ -53,6 +55,10 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 	h.RenewUntilReleased() // the job may outlive the context, with Continue
 	spec.Expiry = instantOf(h.Expiry())
 	j.send(spec)
+	if h.registration != nil {
+		j.registration = h.registration
+		defer j.registration.start(spec.Env, j.log)()
+	}
 	return j.serve(h, guardian, reports)
 }
 
@@ -186,7 +192,13 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
 		j.interrupted = j.interrupted || s == syscall.SIGINT
-		j.send(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp})
+		e := event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp}
+		if j.registration != nil && s != syscall.SIGHUP { // SIGHUP may ask for a reload.
+			began := time.Now()
+			j.registration.withdraw(!e.Delivered)
+			e.Withheld = time.Since(began)
+		}
+		j.send(e)
 	}
 }
 

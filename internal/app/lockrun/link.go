@@ -45,6 +45,8 @@ type event struct {
 	Noticed proctree.Moment
 	// HungUp is set if the holder has lost its terminal.
 	HungUp bool
+	// Withheld is how long the holder has delayed Signal to remove the keys.
+	Withheld time.Duration
 }
 
 type reportKind int

@@ -13,7 +13,7 @@ const flushTimeout = 2 * time.Second
 
 // messageLog writes messages for the user in the background, so that a full output blocks nothing else.
 type messageLog struct {
-	queue   chan string // has room for more messages than a job causes
+	queue   chan string // overflows only if nobody reads the output
 	written chan struct{}
 }
 

@@ -46,6 +46,7 @@ type Options struct {
 	Grace   time.Duration // between SIGTERM and SIGKILL, within the lease; at most TTL/2
 	OnLost  OnLost
 	Log     io.Writer // messages for the user
+	Check   Check     // only for Lease
 }
 
 // renewer is the part of client.Hold and client.Lease that the holder needs.
@@ -63,6 +64,8 @@ type held struct {
 	ttl     time.Duration // its length, which for an adopted lease is not Options.TTL
 	environ []string      // describes it to the command
 	release func(context.Context) error
+	// registration is nil without a check.
+	registration *registration
 }
 
 // acquirer acquires locks or a lease. After an error nothing is held.

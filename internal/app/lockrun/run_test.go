@@ -54,7 +54,7 @@ func TestLeaseSetupTimeouts(t *testing.T) {
 			began := time.Now()
 			lease, err := grantOrAdopt(t.Context(), pool, 0, 0)
 			if err == nil {
-				err = attach(t.Context(), pool, lease, []Key{{"k", "v"}})
+				err = setUp(t.Context(), lease, leasedKeys{pool, lease, []Key{{"k", "v"}}}.attach)
 			}
 			if (err != nil) != test.fails || time.Since(began) != test.want {
 				t.Errorf("%s: error %v after %v", name, err, time.Since(began))

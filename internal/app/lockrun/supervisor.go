@@ -233,7 +233,7 @@ func (w *supervisor) pass(e event) {
 	case s == syscall.SIGCONT:
 		w.resume()
 	case s == syscall.SIGTERM && w.stopping(): // It has got one. In an outage, an outer holder sends another.
-	case s != syscall.SIGHUP && w.gotWithin(s, repeatWindow): // Each SIGHUP may ask for a reload.
+	case s != syscall.SIGHUP && w.gotWithin(s, repeatWindow+e.Withheld): // Each SIGHUP may ask for a reload.
 	case s == syscall.SIGINT && escalates:
 		w.abort()
 	case s == syscall.SIGTERM && escalates && !w.outerLost:

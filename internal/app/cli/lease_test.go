@@ -1,0 +1,30 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kahuna/internal/app/exit"
+)
+
+func TestCheckFlags(t *testing.T) {
+	addr := stubNode{reply: "-ERR refused"}.listen(t, func(bool) {})
+	for _, c := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"--check", "true"}, "--check needs at least one --key"},
+		{[]string{"--key", "k=v", "--check", ""}, "--check is empty"},
+		{[]string{"--key", "k=v", "--check", " "}, "--check is empty"},
+		{[]string{"--key", "k=v", "--check-interval", "1s"}, "need --check"},
+		{[]string{"--key", "k=v", "--check-timeout", "1s"}, "need --check"},
+		{[]string{"--key", "k=v", "--check", "true", "--check-interval", "0"}, "--check-interval must be positive, not 0s"},
+		{[]string{"--key", "k=v", "--check", "true", "--check-timeout", "-1s"}, "--check-timeout must be positive, not -1s"},
+	} {
+		code, _, log := command(nil, slices.Concat([]string{"lease", "--addr", addr}, c.args, []string{"--", "true"})...)
+		if code != exit.Usage || !strings.Contains(log, c.want) {
+			t.Errorf("%q: exit %d, logged %q, want %q", c.args, code, log, c.want)
+		}
+	}
+}
