@@ -13,7 +13,7 @@ import (
 // campaigns again.
 func runLeader(ctx context.Context, pool *client.Pool, args []string) error {
 	name, machine := args[0], args[1]
-	election := pool.Election("leader:"+name, 10*time.Second)
+	election := pool.Election(name, 10*time.Second)
 	for {
 		leadership, err := election.Campaign(ctx, machine)
 		if err != nil {
@@ -45,7 +45,7 @@ func lead(ctx context.Context, pool *client.Pool, leadership *client.Leadership,
 
 // runObserve prints the leader whenever it changes, until it is interrupted.
 func runObserve(ctx context.Context, pool *client.Pool, args []string) error {
-	for leader, err := range pool.Election("leader:"+args[0], 0).Observe(ctx) {
+	for leader, err := range pool.Election(args[0], 0).Observe(ctx) {
 		switch {
 		case err != nil:
 			return err
