@@ -57,7 +57,9 @@ func runDiscover(ctx context.Context, pool *client.Pool, args []string) error {
 func addressesByKey(instances []client.KeyValue) map[string]string {
 	addresses := map[string]string{}
 	for _, instance := range instances {
-		addresses[instance.Key] = instance.Value
+		if !instance.Omitted { // A collection is no address.
+			addresses[instance.Key] = instance.Value
+		}
 	}
 	return addresses
 }
@@ -89,7 +91,7 @@ func follow(ctx context.Context, pool *client.Pool, service string, update func(
 			return err
 		}
 		for _, change := range commit.Changes {
-			if change.Deleted {
+			if change.Deleted || change.Omitted {
 				delete(addresses, change.Key)
 			} else {
 				addresses[change.Key] = change.Value

@@ -2,10 +2,16 @@ package conformance
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"kahuna/client"
@@ -164,6 +170,36 @@ func TestObserverExample(t *testing.T) {
 	awaitLine("the leader is " + instanceAddr)
 }
 
+// TestShellCandidate passes the leadership from the guide's Python candidate to its shell candidate and back.
+func TestShellCandidate(t *testing.T) {
+	t.Parallel()
+	g := newGuide(t)
+	text, err := os.ReadFile(electionsGuide)
+	script, scriptErr := os.ReadFile("../../examples/shell/leader.sh")
+	command := regexp.MustCompile("`(leader.sh [^`]+)`").FindSubmatch(text)
+	if err != nil || scriptErr != nil || command == nil {
+		t.Fatalf("cannot find the guide's command for leader.sh: %v, %v", err, scriptErr)
+	}
+	g.write("leader.sh", string(script))
+	g.write("schedule", "#!/bin/sh\nexec sleep 600\n")
+	observed := g.start(g.command(pythons, "observer.py", pythonPrelude+docrun.Blocks(t, electionsGuide, "Find the leader", 1)[0]))
+	observed("the leader is missing")
+	g.start(g.command(pythons, "candidate.py", pythonCandidate+docrun.Blocks(t, electionsGuide, "Campaign", 3)[1]))
+	observed("the leader is " + instanceAddr)
+	candidate, _ := g.shell.Start("LEADER_VALUE=shell ./" + string(command[1]))
+	t.Cleanup(func() { syscall.Kill(-candidate.PID(), syscall.SIGKILL) }) // The script's children are in its group.
+	queued := func() bool {
+		waiting := g.do("LOCKINFO", "scheduler").Field("waiting")
+		return waiting != nil && waiting.Int == 1
+	}
+	g.await("the shell candidate in the queue", queued)
+	g.do("LOCKBREAK", "scheduler")
+	observed("the leader is shell")
+	g.await("the Python candidate in the queue", queued)
+	g.do("LOCKBREAK", "scheduler")
+	g.await("the Python candidate's address", func() bool { return g.do("GET", "scheduler").Text == instanceAddr })
+}
+
 // instances returns the keys and values of the service in the guide.
 func (g *guide) instances() []client.Reply { return g.do("KPREFIX", "service/api/").Parts[1].Parts }
 
@@ -212,7 +248,7 @@ func TestRegistrationExamples(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			g := newGuide(t)
-			g.write("serve", "#!/bin/sh\nexec sleep 600\n")
+			g.serveHealth().Store(true)
 			if _, listed := g.outlastsSecondCopy("sh " + g.write("register.sh", c.script)); listed != c.want {
 				t.Errorf("listed is %v, want %v; the instances are %v", listed, c.want, g.instances())
 			}
@@ -220,13 +256,46 @@ func TestRegistrationExamples(t *testing.T) {
 	}
 }
 
+// serveHealth provides the program and the health endpoint of the shell's registration. The result switches the endpoint.
+func (g *guide) serveHealth() (healthy *atomic.Bool) {
+	if _, err := exec.LookPath("curl"); err != nil {
+		longtest.Need(g.t, "curl")
+	}
+	healthy = new(atomic.Bool)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !healthy.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	g.t.Cleanup(server.Close)
+	g.shell.Replace = append(g.shell.Replace, "http://"+instanceAddr, server.URL)
+	g.shell.Env = append(g.shell.Env, "no_proxy=*")
+	g.write("serve", "#!/bin/sh\nexec sleep 600\n")
+	return healthy
+}
+
+func TestShellRegistrationFollowsHealth(t *testing.T) {
+	longtest.SkipIfQuick(t)
+	t.Parallel()
+	g := newGuide(t)
+	healthy := g.serveHealth()
+	healthy.Store(true)
+	g.register("sh " + g.write("register.sh", docrun.Blocks(t, discoveryGuide, "Register an instance", 2)[1]))
+	healthy.Store(false)
+	g.await("the removal of the instance", func() bool { return len(g.instances()) == 0 })
+	healthy.Store(true)
+	g.await("the return of the instance", func() bool { return len(g.instances()) == 1 })
+}
+
 func TestFollowerExample(t *testing.T) {
 	t.Parallel()
 	g := newGuide(t)
 	g.do("MSET", "service/api/1", "a:1", "service/api/2", "a:1")
+	g.do("HSET", "service/api/limits", "rate", "5")
 	awaitLine := g.start(g.command(pythons, "follower.py", pythonPrelude+docrun.Blocks(t, discoveryGuide, "Follow the instances", 1)[0]))
 	awaitLine("['a:1']")
 	g.do("DEL", "service/api/2")
+	g.do("HSET", "service/api/limits", "rate", "6")
 	g.do("SET", "service/api/3", "b:2")
 	awaitLine("['a:1', 'b:2']")
 	g.do("DEL", "service/api/1")
@@ -237,10 +306,14 @@ func TestWatchExample(t *testing.T) {
 	t.Parallel()
 	g := newGuide(t)
 	g.do("SET", "config/color", "green")
+	g.do("HSET", "config/limits", "rate", "5")
 	awaitLine := g.start(g.command(pythons, "settings.py", docrun.Blocks(t, "../../README.md", "A watch", 1)[0]))
-	awaitLine("{'config/color': 'green'}")
+	awaitLine("{'config/color': b'green', 'config/limits': None}")
+	g.do("HSET", "config/limits", "rate", "6")
+	awaitLine("config/limits None")
+	g.do("SET", "config/binary", "\xff")
 	g.do("SET", "config/color", "blue")
-	awaitLine("config/color blue")
+	awaitLine("config/color b'blue'")
 	g.do("DEL", "config/color")
 	awaitLine("config/color was deleted")
 }

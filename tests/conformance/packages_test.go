@@ -213,12 +213,12 @@ func TestGuideExamples(t *testing.T) {
 	t.Parallel()
 	sections := []string{"Connecting", "Locks", "Leases and elections", "Keys and watches", "Sequences", "Transactions"}
 	for _, l := range []struct {
-		language, file, end string
-		install             func() ([]installation, error)
-		sections            []string
+		language, file, end, color string
+		install                    func() ([]installation, error)
+		sections                   []string
 	}{
-		{"python", "example.py", "", pythons, append(sections, "asyncio")},
-		{"node", "example.mjs", "client.close();", nodes, sections},
+		{"python", "example.py", "", "b'green'", pythons, append(sections, "asyncio")},
+		{"node", "example.mjs", "client.close();", "green", nodes, sections},
 	} {
 		all := installed(t, l.install)
 		if len(all) == 0 {
@@ -236,6 +236,7 @@ func TestGuideExamples(t *testing.T) {
 		for _, section := range l.sections {
 			guide += docrun.Blocks(t, "../../docs/guide/"+l.language+".md", section, 1)[0]
 		}
-		check(guide+l.end, "the leader is 10.0.0.7:80\nconfig/color is green\n1000")
+		newOperator(t, client.Options{Addrs: []string{addr}}).do("HSET", "config/limits", "rate", "5")
+		check(guide+l.end, "the leader is 10.0.0.7:80\nconfig/color is "+l.color+"\n1000")
 	}
 }

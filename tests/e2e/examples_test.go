@@ -207,6 +207,7 @@ func (e *examples) inventory() {
 }
 
 func (e *examples) discovery() {
+	do(e.t, connect(e.t, e.s.Listen), "HSET", "service/web/limits", "rate", "5") // A collection is no instance.
 	goes, registrations := e.begins(nil, "register", "web", "b:2")
 	lease := strings.TrimPrefix(e.line(registrations), "registered with lease ")
 	_, updates := e.begins(nil, "follow", "web")
@@ -216,6 +217,8 @@ func (e *examples) discovery() {
 			e.t.Fatalf("the consumer prints %s, want %s", got, want)
 		}
 	}
+	expectUpdate("[b:2]")
+	do(e.t, connect(e.t, e.s.Listen), "HSET", "service/web/limits", "rate", "6")
 	expectUpdate("[b:2]")
 	shell, out := e.begins(nil, "register.sh", "web", "a:1", "sh", "-c", "echo; exec sleep 600")
 	e.line(out)
@@ -291,8 +294,8 @@ func (e *examples) election() {
 	for e.line(observed) != `leader: "m2"` { // there is no leader in between
 	}
 	_, out = e.begins(nil, lead...)
-	awaitLine(e.t, c, "leader:web", 1)
-	do(e.t, c, "LOCKBREAK", "leader:web")
+	awaitLine(e.t, c, "web", 1)
+	do(e.t, c, "LOCKBREAK", "web")
 	if got := e.line(secondOut); !strings.HasPrefix(got, "stopped leading") {
 		e.t.Errorf("a fenced leader says %q", got)
 	}
