@@ -39,7 +39,7 @@ var layers = []layer{
 	{packages: in(app, "console", "metrics", "rollout")},
 	{packages: in(app, "nodeinfo")},
 	{packages: in(app, "admin", "certs", "config", "demo", "importer", "kvcopy", "lockrun", "version")},
-	{packages: in(app, "exit", "kvfile", "lockrun/proctree", "remote", "streamcopy")},
+	{packages: in(app, "exit", "keytree", "kvfile", "lockrun/proctree", "remote", "streamcopy")},
 	{packages: []string{"server", "commands", "client"}},
 	{packages: []string{"commands/admin", "commands/coordination"}},
 	{packages: []string{"commands/data"}},

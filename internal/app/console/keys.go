@@ -3,9 +3,10 @@ package console
 import (
 	"cmp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/internal/app/keytree"
 )
 
 // separators end the folders into which the key browser groups names.
@@ -88,45 +89,31 @@ func folders(prefix string) (path []folder) {
 // browse lists the keys and folders directly below the prefix. It skips the contents of a folder,
 // so the cost follows the number of rows.
 func (r *request) browse(list *keyList, withAsOf bool) error {
-	list.NextParam, list.Next = "after", r.Param("after")
-	for began := time.Now(); len(list.Rows) < pageRows && time.Since(began) < searchTime; {
-		args := []string{"KPREFIX", list.Prefix, "KEYSONLY", "LIMIT", strconv.Itoa(pageRows - len(list.Rows))}
-		if list.Next != "" {
-			args = append(args, "AFTER", list.Next)
-		}
+	level := keytree.Level{Prefix: list.Prefix, Separators: strings.Split(separators, ""), Last: r.Param("after")}
+	listNames := func(command []string) (names []string, more bool, err error) {
 		if withAsOf {
-			args = r.withAsOf(args...)
+			command = r.withAsOf(command...)
 		}
-		page, err := r.do(args...)
+		page, err := r.do(command...)
+		return page.at(1).texts(), !page.at(0).Nil(), err
+	}
+	// A prefix that ends within a name, as a user may type it, stays part of the label.
+	labelStart := strings.LastIndexAny(list.Prefix, separators) + 1
+	list.NextParam = "after"
+	for began := time.Now(); len(list.Rows) < pageRows && time.Since(began) < searchTime; {
+		entries, err := level.Next(pageRows-len(list.Rows), listNames)
 		if err != nil {
 			return err
 		}
-		for _, name := range page.at(1).texts() {
-			list.add(name)
+		for _, e := range entries {
+			list.Rows = append(list.Rows, &keyRow{Name: e.Name, Label: cmp.Or(e.Name[labelStart:], e.Name), Folder: e.Folder})
 		}
-		if page.at(0).Nil() {
-			list.Next = ""
-			break
-		}
-		if list.Next = page.at(0).Text; list.Rows[len(list.Rows)-1].Folder {
-			list.Next = max(list.Next, list.Rows[len(list.Rows)-1].Name+"\xff\xff\xff\xff")
+		if level.Done {
+			return nil
 		}
 	}
+	list.Next = level.Last
 	return nil
-}
-
-// add appends the row for a key, unless the last row is its folder.
-func (l *keyList) add(name string) {
-	row := &keyRow{Name: name, Label: name[len(l.Prefix):]}
-	if i := strings.IndexAny(row.Label, separators); i >= 0 {
-		row.Folder, row.Name, row.Label = true, name[:len(l.Prefix)+i+1], row.Label[:i+1]
-	}
-	if n := len(l.Rows); n > 0 && row.Folder && l.Rows[n-1].Name == row.Name {
-		return
-	}
-	// A prefix that ends within a name, as a user may type it, stays part of the label.
-	row.Label = cmp.Or(row.Name[strings.LastIndexAny(l.Prefix, separators)+1:], row.Name)
-	l.Rows = append(l.Rows, row)
 }
 
 func (r *request) search(list *keyList) error {
