@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bufio"
+	"errors"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,26 +12,95 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/keytree"
 	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
+// listPageKeys is the size of a page of kv list.
+const listPageKeys = 1000
+
 func kvListCommand() *cli.Command {
 	return callCommand("list", "[PREFIX]", "print the keys with a prefix and their values, in order, from one snapshot", 0, 1, kvList,
 		&cli.StringFlag{Name: "as-of", Usage: "read as of this time: " + config.TimeForms, DefaultText: "now"},
+		&cli.StringFlag{Name: "separator", Usage: "list one level: print the keys that contain this `TEXT` after PREFIX as folders, each once", DefaultText: "none"},
 		&cli.BoolFlag{Name: "keys-only", Usage: "do not print values"})
 }
 
 func kvList(c *session) error {
+	if c.IsSet("separator") && c.String("separator") == "" {
+		return usage(errors.New("--separator must not be empty; without it, all keys are listed"))
+	}
 	at, err := fixedTime(c, "as-of")
 	if err != nil {
 		return err
 	}
-	call := []string{"KPREFIX", strings.Join(c.args, ""), "ASOF", at, "LIMIT", "1000"}
-	call = c.appendOption(call, "KEYSONLY", "keys-only")
-	out, escape := bufio.NewWriter(c.out), escaperFor(c.out)
+	return listPrefix(c, c.out, strings.Join(c.args, ""), at)
+}
+
+// listPrefix writes the output of kv list for a prefix and a time to w.
+func listPrefix(c *session, w io.Writer, prefix, at string) error {
+	direct, out, escape := c.out, bufio.NewWriter(w), escaperFor(w)
 	c.out = out
+	defer func() { c.out = direct }()
+	if c.IsSet("separator") {
+		return printLevel(c, out, escape, prefix, at)
+	}
+	call := []string{"KPREFIX", prefix, "ASOF", at, "LIMIT", strconv.Itoa(listPageKeys)}
+	call = c.appendOption(call, "KEYSONLY", "keys-only")
 	return printPages(c, out, call, func(entry *client.Reply) error { return printEntry(c, escape, entry) })
+}
+
+// printLevel prints the keys and folders directly below a prefix, and flushes out after each page.
+func printLevel(c *session, out *bufio.Writer, escape escaper, prefix, at string) error {
+	listNames := func(command []string) (names []string, more bool, err error) {
+		next, entries, err := c.page(append(command, "ASOF", at)...)
+		return texts(&client.Reply{Kind: '*', Parts: entries}), !next.Nil(), err
+	}
+	for level := (keytree.Level{Prefix: prefix, Separators: []string{c.String("separator")}}); !level.Done; {
+		entries, err := level.Next(listPageKeys, listNames)
+		for err == nil && len(entries) > 0 {
+			entries, err = printLeading(c, escape, prefix, at, entries)
+		}
+		if err == nil {
+			err = out.Flush()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printLeading prints at least the first entry of a level, and returns those that remain. It reads the values of
+// adjacent keys in one request, which transfers none from a folder.
+func printLeading(c *session, escape escaper, prefix, at string, entries []keytree.Entry) ([]keytree.Entry, error) {
+	first := entries[0]
+	if first.Folder {
+		return entries[1:], c.print(escape.key(first.Name), map[string]any{"key": first.Name, "folder": true})
+	}
+	if c.Bool("keys-only") {
+		return entries[1:], printEntry(c, escape, &client.Reply{Text: first.Name})
+	}
+	adjacent := slices.IndexFunc(entries, func(e keytree.Entry) bool { return e.Folder })
+	if adjacent < 0 {
+		adjacent = len(entries)
+	}
+	call := []string{"KPREFIX", prefix, "ASOF", at, "LIMIT", strconv.Itoa(adjacent)}
+	if first.After != "" {
+		call = append(call, "AFTER", first.After)
+	}
+	_, keys, err := c.page(call...)
+	if err != nil {
+		return nil, err
+	}
+	if len(keys) == 0 || len(keys) > adjacent {
+		return nil, remote.Malformed("KPREFIX")
+	}
+	for i := 0; err == nil && i < len(keys); i++ {
+		err = printEntry(c, escape, &keys[i])
+	}
+	return entries[len(keys):], err
 }
 
 // printPages prints the entries of all pages of a KPREFIX call, and flushes out after each page.

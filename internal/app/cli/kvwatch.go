@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
 	"kahuna/internal/app/config"
+	"kahuna/internal/app/exit"
 	"kahuna/internal/app/remote"
 )
 
@@ -22,21 +24,41 @@ const watchBlock = 30 * time.Second
 // omittedValue stands for the value of a write that the server does not send: a replaced one of a NOREV key, or a large collection.
 const omittedValue = "(omitted)"
 
+const watchDescription = `Each change is a line with its timestamp, revision, key and value. A deletion has no value, and a write has
+` + omittedValue + ` if the server sends none. A watch that gives up prints the --since at which to resume.
+
+With COMMAND, the watch takes several prefixes and outlasts outages. It runs COMMAND at the start and after changes,
+one run at a time. COMMAND's standard input is the output of kv list --json for each prefix, at one timestamp.
+A failed run is repeated. The exit code is 126 or 127 if COMMAND cannot be started.
+
+`
+
 func kvWatchCommand() *cli.Command {
-	return callCommand("watch", "PREFIX", "print each change under a prefix: timestamp, revision, key and value (no value for a deletion, and "+omittedValue+" if the server sends none)", 1, 1, kvWatch,
+	flags := []cli.Flag{
 		&cli.StringFlag{Name: "since", Usage: "start after this time: " + config.TimeForms, DefaultText: "now"},
 		&cli.Uint64Flag{Name: "count", Usage: "exit after this many changes and the rest of the last one's transaction", DefaultText: "unlimited"},
 		&cli.BoolFlag{Name: "initial", Usage: "first print the keys that exist at the start; --count does not include them"},
 		&cli.BoolFlag{Name: "exact", Usage: "watch only the key named PREFIX"},
 		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values; with --meta, a deletion still differs from a write"},
-		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"})
+		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"},
+		timeoutFlag(), jsonFlag()}
+	command := clientCommand("watch", "PREFIX | PREFIX... -- COMMAND [ARGUMENT...]", "print each change under a prefix, or run a command after changes",
+		append(flags, clientFlags()...), func(c *invocation) error {
+			// If no prefix precedes --, the prefixes follow it, up to a second one. They may then begin with a dash.
+			if i := slices.Index(c.rest, "--"); len(c.args) == 0 && i > 0 {
+				c.args, c.rest = c.rest[:i], c.rest[i+1:]
+			}
+			if len(c.args) > 0 && len(c.rest) > 0 {
+				return connected(kvWatchAndRun)(c)
+			}
+			return counted(1, 1, connected(kvWatch))(c)
+		})
+	command.Description = watchDescription + callExitCodes
+	return command
 }
 
 func kvWatch(c *session) error {
-	// The first request only establishes the starting timestamp, so that every later one can be
-	// retried.
-	var options []string
-	at, err := c.timeFlag("since")
+	since, err := c.timeFlag("since")
 	if err != nil {
 		return err
 	}
@@ -45,20 +67,29 @@ func kvWatch(c *session) error {
 	}
 	escape, printed, count := escaperFor(c.out), uint64(0), c.Uint64("count")
 	if c.Bool("initial") {
-		if at, err = fixedTime(c, "since"); err != nil {
+		if since, err = fixedTime(c, "since"); err != nil {
 			return err
 		}
-		if err := printInitial(c, escape, at); err != nil {
-			return err
+		if err := printInitial(c, escape, since); err != nil {
+			return hintResume(err, since, "the initial keys are incomplete; to print them again, use --initial --since %s")
 		}
 	}
-	if at != "" {
-		options = []string{"SINCE", at}
+	call := c.appendOption([]string{"KCHANGES", c.args[0]}, "EXACT", "exact")
+	call = c.appendOption(call, "KEYSONLY", "keys-only")
+	call = c.appendOption(call, "META", "meta")
+	hint := "to resume, use --since %s"
+	if c.Bool("initial") {
+		hint = "to resume, replace --initial with --since %s"
 	}
-	for {
-		position, changes, err := readChanges(c, options)
+	// The first request only establishes the starting timestamp, so that every later one can be retried.
+	for block := false; ; block = true {
+		request := call
+		if since != "" {
+			request = slices.Concat(call, []string{"SINCE", since})
+		}
+		position, changes, err := readChanges(c, request, block)
 		if err != nil {
-			return err
+			return hintResume(err, since, hint)
 		}
 		// --since resumes after a whole transaction, so the output must not end inside one. No page does.
 		reached := func() bool { return count > 0 && printed >= count }
@@ -80,8 +111,18 @@ func kvWatch(c *session) error {
 		if reached() {
 			return nil
 		}
-		options = []string{"SINCE", strconv.FormatInt(position, 10), "BLOCK", strconv.FormatInt(watchBlock.Milliseconds(), 10)}
+		since = strconv.FormatInt(position, 10)
 	}
+}
+
+// hintResume adds a line with the position of a watch to err. It adds none before a server has fixed the position, or
+// if the server has rejected it.
+func hintResume(err error, since, format string) error {
+	fixed := since != "" && !strings.HasPrefix(since, "-")
+	if !fixed || exit.Code(err) == exit.Refused {
+		return err
+	}
+	return fmt.Errorf("%w\n%s", err, fmt.Sprintf(format, since))
 }
 
 // printInitial prints the keys that exist at a time, as changes with the timestamp of that time.
@@ -119,18 +160,18 @@ func printInitial(c *session, escape escaper, at string) error {
 	return cmp.Or(printKey(&client.Reply{Text: c.args[0]}, value, revision), out.Flush())
 }
 
-// readChanges returns one page of changes, and the timestamp up to which it is complete.
-func readChanges(c *session, options []string) (position int64, changes []client.Reply, err error) {
+// readChanges sends a KCHANGES call. It returns one page of changes, and the timestamp up to which that is complete.
+func readChanges(c *session, call []string, block bool) (position int64, changes []client.Reply, err error) {
 	timeout := c.Duration("timeout")
-	call := []string{"KCHANGES", c.args[0]}
-	call = c.appendOption(call, "EXACT", "exact")
-	call = c.appendOption(call, "KEYSONLY", "keys-only")
-	call = c.appendOption(call, "META", "meta")
+	var options []string
+	if block {
+		options = []string{"BLOCK", strconv.FormatInt(watchBlock.Milliseconds(), 10)}
+	}
 	var replies []client.Reply
 	policy := client.Policy{Attempt: watchBlock + timeout/2, Unreachable: timeout, Repeatable: true}
 	err = c.TryRESP3(c.ctx, watchBlock+timeout, policy, func(ctx context.Context) (err error) {
 		replies, err = c.Send(ctx, slices.Concat(call, options))
-		options = options[:min(len(options), 2)] // too little time may be left for a retry to block
+		options = nil // too little time may be left for a retry to block
 		return err
 	})
 	if err != nil {
@@ -166,12 +207,17 @@ func parseChangeEntry(r *client.Reply, meta bool) (e changeEntry, ok bool) {
 
 // printChange prints one change.
 func printChange(c *session, escape escaper, e changeEntry) error {
+	columns, object := describeChange(c, escape, e)
+	return c.print(fmt.Sprintf("%d\t%d\t%s%s", e.timestamp.Int, e.revision.Int, escape.key(e.key.Text), columns), object)
+}
+
+// describeChange returns the event and the value of a change, each after a tab, and the JSON form of the whole change.
+func describeChange(c *session, escape escaper, e changeEntry) (line string, object map[string]any) {
 	key := e.key.Text
-	line := fmt.Sprintf("%d\t%d\t%s", e.timestamp.Int, e.revision.Int, escape.key(key))
 	if e.event != nil {
 		line += "\t" + cmp.Or(e.event.Text, "unknown")
 	}
-	object := map[string]any{"key": key}
+	object = map[string]any{"key": key}
 	switch {
 	case e.value == nil && c.Bool("keys-only"):
 	case e.value == nil:
@@ -191,7 +237,7 @@ func printChange(c *session, escape escaper, e changeEntry) error {
 		object["initial"] = true
 	}
 	addPrevious(object, e.previous)
-	return c.print(line, object)
+	return line, object
 }
 
 // addPrevious adds the previous value of a change to its JSON form, unless the server has omitted it.
