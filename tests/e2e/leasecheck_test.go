@@ -90,6 +90,9 @@ func TestLeaseCheck(t *testing.T) {
 		first.terminate("2")
 		second.terminate("0")
 	})
+	t.Run("hung check delays no renewal", func(t *testing.T) {
+		prints(t, s, "", 0, "lease", "--ttl", "6s", "--grace", "0", "--key", "hung=v", "--check", "sleep 600", "--check-timeout", "1h", "--", "sleep", "7")
+	})
 	t.Run("refused key", func(t *testing.T) {
 		prints(t, s, "", 65, "lease", "--key", strings.Repeat("k", 9000)+"=v", "--check", "true", "--", "echo", "started")
 	})

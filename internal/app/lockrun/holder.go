@@ -57,7 +57,8 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 	j.send(spec)
 	if h.registration != nil {
 		j.registration = h.registration
-		defer j.registration.start(spec.Env, j.log)()
+		stopChecks := j.registration.start(spec.Env, j.log)
+		defer stopChecks()
 	}
 	return j.serve(h, guardian, reports)
 }
@@ -192,14 +193,19 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
 		j.interrupted = j.interrupted || s == syscall.SIGINT
-		e := event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp}
-		if j.registration != nil && s != syscall.SIGHUP { // SIGHUP may ask for a reload.
-			began := time.Now()
-			j.registration.withdraw(!e.Delivered)
-			e.Withheld = time.Since(began)
-		}
-		j.send(e)
+		j.sendEnding(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp})
 	}
+}
+
+// sendEnding sends a terminating signal to the guardian. With a check, it first removes the keys, unless the signal may ask
+// for a reload. A signal that the job has already got does not wait for the removal, because the guardian must observe the job at once.
+func (j *holder) sendEnding(e event) {
+	if j.registration != nil && e.Signal != syscall.SIGHUP {
+		began := time.Now()
+		j.registration.withdraw(!e.Delivered)
+		e.Withheld = time.Since(began)
+	}
+	j.send(e)
 }
 
 // groupSignals returns the terminating signals that the process group on a terminal has received since the last call.

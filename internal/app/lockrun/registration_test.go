@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -163,6 +164,21 @@ kahuna: the keys were not removed within 2s; passing the signal on
 `
 	if _, got, _ := s.play(t); got != want {
 		t.Errorf("the messages are\n%swant\n%s", got, want)
+	}
+}
+
+func TestOnlyAnUndeliveredSignalIsWithheld(t *testing.T) {
+	for delivered, want := range map[bool]time.Duration{true: 0, false: 2 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var sent event
+			r := &registration{log: newMessageLog(io.Discard), endChecks: func() {}} // Its removal never ends.
+			defer r.log.close()
+			j := &holder{registration: r, send: func(e any) { sent = e.(event) }}
+			j.sendEnding(event{Signal: syscall.SIGINT, Delivered: delivered})
+			if sent.Signal != syscall.SIGINT || sent.Withheld != want {
+				t.Errorf("delivered %t: sent %v after %v, want %v", delivered, sent.Signal, sent.Withheld, want)
+			}
+		})
 	}
 }
 
