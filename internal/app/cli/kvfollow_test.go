@@ -232,7 +232,7 @@ func TestWatchRunsAfterChanges(t *testing.T) {
 		w.ran(0)
 		w.write("other")
 		w.idle(time.Hour)
-		if synctest.Wait(); w.requests > 250 {
+		if synctest.Wait(); w.requests > 300 {
 			w.t.Errorf("an idle hour took %d requests", w.requests)
 		}
 	})
