@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
 	"kahuna/internal/app/lockrun/proctree"
 )
 
@@ -21,7 +21,7 @@ func kvWatchAndRun(c *session) error {
 		}
 	}
 	if _, err := exec.LookPath(c.rest[0]); err != nil && !errors.Is(err, exec.ErrDot) {
-		return cannotRun(err)
+		return lockrun.CannotRun(err)
 	}
 	if err := c.Set("json", "true"); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (r *runner) run(input *os.File) (failure, final error) {
 		cmd.Err = nil
 	}
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = r.environ, input, r.out, r.log
-	cmd.SysProcAttr = proctree.Attributes(!onTerminal(), false)
+	cmd.SysProcAttr = proctree.Attributes(!lockrun.OnTerminal(), false)
 	signals := make(chan os.Signal, 4)
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		if !signal.Ignored(s) {
@@ -72,7 +72,7 @@ func (r *runner) run(input *os.File) (failure, final error) {
 	case received != nil:
 		return nil, raise(received)
 	case !r.started:
-		return nil, cannotRun(failure)
+		return nil, lockrun.CannotRun(failure)
 	case failure != nil:
 		return fmt.Errorf("the command has failed: %w", failure), nil
 	}
@@ -95,22 +95,4 @@ func waitAndForward(cmd *exec.Cmd, signals <-chan os.Signal) (last os.Signal, er
 			return last, err
 		}
 	}
-}
-
-// onTerminal reports whether this process has a controlling terminal, which a command in another process group could not read.
-func onTerminal() bool {
-	tty, err := os.Open("/dev/tty")
-	if err == nil {
-		tty.Close()
-	}
-	return err == nil
-}
-
-// cannotRun returns the error for a command that did not start, with the exit code that a shell would give.
-func cannotRun(err error) error {
-	code := exit.CannotRun
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		code = exit.NotFound
-	}
-	return exit.With(code, fmt.Errorf("cannot run the command: %w", err))
 }

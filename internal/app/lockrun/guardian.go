@@ -45,7 +45,7 @@ func runJob(spec jobSpec, events <-chan event, signals <-chan os.Signal, send fu
 		SysProcAttr: proctree.Attributes(!spec.Terminal, spec.OnLost == Continue)}
 	p, err := proctree.Start(cmd)
 	if err != nil {
-		err = cannotRun(err)
+		err = CannotRun(err)
 		send(report{Kind: reportMessage, Text: err.Error()})
 		return report{Kind: reportFailed, Status: exit.Code(err)}
 	}

@@ -189,7 +189,7 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	if j.terminal && j.witness == nil { // These most likely come from the keyboard.
 		delivered = append(delivered, syscall.SIGINT, syscall.SIGQUIT)
 	}
-	hungUp := j.terminal && !onTerminal()
+	hungUp := j.terminal && !OnTerminal()
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
 		j.interrupted = j.interrupted || s == syscall.SIGINT

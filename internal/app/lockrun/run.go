@@ -76,7 +76,7 @@ const interruptedStatus = 128 + int(syscall.SIGINT)
 
 // run acquires, runs the job and releases. If SIGINT has ended one of these steps, run may end the process.
 func run(ctx context.Context, o Options, acquire acquirer) error {
-	terminal := onTerminal()
+	terminal := OnTerminal()
 	signals := listen(forwarded(terminal))
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // The job would inherit signal.Ignore.
@@ -162,15 +162,15 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, acquire func(con
 func (j *holder) runHeld(o Options, h *held) (int, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
 	if cmd.Err != nil && !errors.Is(cmd.Err, exec.ErrDot) { // If PATH contains ".", follow it, as a shell does.
-		return 0, cannotRun(cmd.Err)
+		return 0, CannotRun(cmd.Err)
 	}
 	environ := slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
 	return j.runJob(jobSpec{Path: cmd.Path, Args: cmd.Args, Env: environ, Terminal: j.terminal,
 		Noun: h.noun, TTL: o.TTL, Grace: o.Grace, OnLost: o.OnLost}, h)
 }
 
-// cannotRun returns the error for a command that did not start, with the exit code that a shell would give.
-func cannotRun(err error) error {
+// CannotRun returns the error for a command that did not start, with the exit code that a shell would give.
+func CannotRun(err error) error {
 	code := exit.CannotRun
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		code = exit.NotFound

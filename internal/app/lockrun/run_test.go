@@ -83,7 +83,7 @@ func TestInterruptionEndsTheWaitForARelease(t *testing.T) {
 func TestStartFails(t *testing.T) {
 	for path, want := range map[string]error{"/nonexistent": os.ErrNotExist, "/etc/passwd": os.ErrPermission, "no-such-command": exec.ErrNotFound} {
 		_, err := proctree.Start(exec.Command(path))
-		err = cannotRun(err)
+		err = CannotRun(err)
 		code := exit.NotFound
 		if want == os.ErrPermission {
 			code = exit.CannotRun

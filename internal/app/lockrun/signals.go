@@ -50,8 +50,8 @@ func dieOfInterrupt(terminal bool) {
 	time.Sleep(5 * time.Second) // Another thread may handle the signal.
 }
 
-// onTerminal reports whether this process has a controlling terminal.
-func onTerminal() bool {
+// OnTerminal reports whether this process has a controlling terminal.
+func OnTerminal() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {
 		return false
