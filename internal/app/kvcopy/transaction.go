@@ -45,7 +45,7 @@ func (im *importer) transact(ctx context.Context, t transaction) error {
 			}
 			conflicts++
 			if conflicts == t.conflictsMax {
-				return fmt.Errorf("other clients keep writing the keys; repeat the import when they are idle: %w", err)
+				return fmt.Errorf("other clients keep writing the keys: %w", err)
 			}
 			mode = "PESSIMISTIC" // An optimistic transaction would keep conflicting with a busy writer.
 			// A failed COMMIT has ended the transaction, so the reply may be an error.
