@@ -16,7 +16,7 @@ deleted together when the command exits, or --ttl after this process dies. The c
 KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS.
 
 With --check, the keys exist only while that shell command succeeds. They are written after a success, and
-removed after three failures in a row. SIGTERM, SIGINT and SIGQUIT remove them for good, and reach the command
+removed after three failures in a row. SIGTERM, SIGINT and SIGQUIT remove them permanently, and reach the command
 after the removal, or after 2s.
 
 With --id, an existing lease is continued with its keys, locks and length, and revoked when the command exits.

@@ -208,7 +208,8 @@ func (im *importer) commitAll(ctx context.Context, mustBeAtomic bool) error {
 
 // batchesMayHelp reports whether a transaction has failed for its size or its duration.
 func batchesMayHelp(err error) bool {
-	return remote.HasPrefix(err, "CONFLICT") || errors.Is(err, context.DeadlineExceeded) || tooLarge(err) && !elementError.MatchString(err.Error())
+	tookTooLong := remote.HasPrefix(err, "CONFLICT") || errors.Is(err, context.DeadlineExceeded)
+	return tookTooLong || tooLarge(err) && !elementError.MatchString(err.Error())
 }
 
 // finish counts entries whose outcomes are final.

@@ -108,7 +108,10 @@ func sequenceCommands(name string, want op.SeqState, have *op.SeqState) ([][]str
 
 	ascends, at := want.Step > 0, position(*have)
 	advances := at != position(want) && ascends == (at < position(want))
-	exceeds := ascends && at > want.Max || !ascends && at < want.Min
+	exceeds := at < want.Min
+	if ascends {
+		exceeds = at > want.Max
+	}
 	if ascends != (have.Step > 0) || exceeds {
 		return nil, fmt.Errorf("the sequence is at %d with the step %d, so these settings would repeat numbers; correct or remove the line", at, have.Step)
 	}

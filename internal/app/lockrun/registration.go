@@ -32,7 +32,7 @@ type registration struct {
 	wanted atomic.Bool
 	// running has an element while a process of a check exists.
 	running chan struct{}
-	// endChecks makes monitor return, after which the keys are removed for good.
+	// endChecks makes monitor return, after which the keys are removed permanently.
 	endChecks context.CancelFunc
 	// done is closed when both goroutines have returned.
 	done chan struct{}
