@@ -21,8 +21,9 @@ import (
 
 const kvImportHelp = `FILE is the output of kahuna kv export, consul kv export or etcdctl get --prefix -w json, or - for standard input.
 The command checks the whole file and the user's permissions, and then writes the keys that differ in one transaction.
-If they do not fit, it says so and writes them in batches, unless --replace or --base is given. It never lowers
-a sequence. After an error or an interruption, repeat the command. --timeout applies to each transaction.
+If they exceed 4,000 keys, it says so and writes them in batches, unless --replace or --base is given. It never lowers
+a sequence, and overwrites a key with a stream only with --replace. After an error or an interruption, repeat the command.
+--timeout applies to each transaction.
 The exit code is 65 for an invalid file, and 1 if the file lacks keys, or a key was not written because it is on a lease.
 
 EXAMPLES:
@@ -132,7 +133,10 @@ func judgeImport(c *session, file *kvfile.File, r *kvcopy.ImportReport) error {
 		fmt.Fprintln(c.log, "this user may not import, so the preview has checked no permission to write")
 	}
 	var failures []error
-	const keptFormat = "skipped %s with another value, because of --if-missing"
+	keptFormat := "skipped %s with another value, because only --replace overwrites a key with a stream"
+	if c.Bool("if-missing") {
+		keptFormat = "skipped %s with another value, because of --if-missing"
+	}
 	if kept := r.Keys[kvcopy.Kept]; kept.Count > 0 && c.Bool("strict") {
 		failures = append(failures, fmt.Errorf("%s; import with --diff instead to see the values", describeTally(keptFormat, "existing key", kept)))
 	} else {

@@ -134,6 +134,8 @@ func (im *importer) decide(e *entry, now int64, existing *stored, equal bool) {
 		e.outcome = Unchanged
 	case im.IfMissing:
 		e.outcome = Kept
+	case e.Type == kvfile.Stream && im.Replace == "": // A write would drop later entries, and undo acknowledgements.
+		e.outcome = Kept
 	case existing.leased: // A write would detach the key, which would then outlive its holder.
 		e.outcome = Leased
 	default:

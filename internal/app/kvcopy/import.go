@@ -22,7 +22,7 @@ const (
 	Deleted // The import replaces a prefix, and the file lacks the key.
 	Expired // The expiry time in the file has passed.
 	Leased  // The key exists and is on a lease.
-	Kept    // The key exists and differs, and the import has IfMissing.
+	Kept    // The key exists and differs, and the import has IfMissing, or has a stream for it and no Replace.
 	outcomes
 )
 
@@ -158,21 +158,22 @@ func (im *importer) loadBase(context.Context) error {
 	})
 }
 
+func (im *importer) mustBeAtomic() bool { return im.Replace != "" || im.Base != nil }
+
 // apply writes what the survey has found.
 func (im *importer) apply(ctx context.Context) error {
-	mustBeAtomic := im.tree != nil || im.base != nil
 	err := im.checkFit()
 	switch {
 	case len(im.drifted) > 0:
 		return DriftError(im.drifted)
-	case err != nil && mustBeAtomic:
+	case err != nil && im.mustBeAtomic():
 		return InvalidError{fmt.Errorf("%w; apply it in parts", err)}
 	case err != nil:
 	case im.DryRun || im.tree == nil && len(im.changes) == 0:
 		return nil
 	default:
-		err = im.commitAll(ctx, mustBeAtomic)
-		if err == nil || mustBeAtomic || !batchesMayHelp(err) {
+		err = im.commitAll(ctx)
+		if err == nil || im.mustBeAtomic() || !batchesMayHelp(err) {
 			return err
 		}
 	}
@@ -186,7 +187,7 @@ func (im *importer) apply(ctx context.Context) error {
 }
 
 // commitAll writes all differences in one transaction.
-func (im *importer) commitAll(ctx context.Context, mustBeAtomic bool) error {
+func (im *importer) commitAll(ctx context.Context) error {
 	if im.tree != nil {
 		if err := im.replaceTree(ctx); err != nil {
 			return err
@@ -197,7 +198,7 @@ func (im *importer) commitAll(ctx context.Context, mustBeAtomic bool) error {
 	switch {
 	case len(im.changes) <= batchKeysMax && im.cost <= batchCostMax:
 		conflictsMax = 0
-	case mustBeAtomic:
+	case im.mustBeAtomic():
 		conflictsMax = requiredConflictsMax
 	}
 	if err := im.importBatch(ctx, im.changes, conflictsMax); err != nil {

@@ -103,6 +103,20 @@ func TestDifferencesShareATransaction(t *testing.T) {
 	imports(ImportOptions{costMax: 1000}, counts{Changed: 1500, Unchanged: 1}, 3)
 }
 
+func TestOnlyAnAtomicImportMakesAHugeTransaction(t *testing.T) {
+	for _, x := range []struct {
+		o    ImportOptions
+		keys int
+	}{{ImportOptions{}, 4000}, {ImportOptions{Replace: "k"}, 100_000}, {ImportOptions{Base: new(kvfile.File)}, 100_000}} {
+		for keys, fits := range map[int]bool{x.keys: true, x.keys + 1: false} {
+			im := importer{ImportOptions: x.o, differing: make([]kvfile.Position, keys)}
+			if err := im.checkFit(); fits != (err == nil) {
+				t.Errorf("%+v with %d keys: got %v", x.o, keys, err)
+			}
+		}
+	}
+}
+
 // A writer that outwaits every long transaction must not stop an import that batches can finish.
 func TestLongTransactionBesideABusyWriter(t *testing.T) {
 	f := start(t, "--transaction-writer-wait-ms", "1")

@@ -25,6 +25,9 @@ func TestStreamsAndSequences(t *testing.T) {
 	for _, change := range []string{"XACK app/events mail 3-0", "XADD app/events 8-0 f v", "XGROUP CREATE app/drained g 0", "SEQALTER app/unused MAX 5000"} {
 		f.do("%s", change)
 		f.staysUnchanged(func() { f.imports(ImportOptions{IfMissing: true}, sample, counts{Kept: 1, Unchanged: 5}) })
+		if change[0] == 'X' { // Only Replace rewinds a stream.
+			f.staysUnchanged(func() { f.imports(ImportOptions{}, sample, counts{Kept: 1, Unchanged: 5}) })
+		}
 		f.imports(ImportOptions{Replace: "app/"}, sample, counts{Changed: 1, Unchanged: 5})
 		f.has("", sample)
 	}
@@ -39,7 +42,7 @@ func TestStreamsAndSequences(t *testing.T) {
 
 	f.staysUnchanged(func() {
 		for _, edit := range [][2]string{{`"id":"5-0","field"`, `"id":"2-0","field"`}, {`"group":"mail","consumer":"idle"`, `"group":"none","consumer":"idle"`}} {
-			if _, err := f.tryImport(ImportOptions{}, strings.Replace(sample, edit[0], edit[1], 1)); !strings.HasPrefix(fmt.Sprint(err), `line 3: key "app/events"`) {
+			if _, err := f.tryImport(ImportOptions{Replace: "app/"}, strings.Replace(sample, edit[0], edit[1], 1)); !strings.HasPrefix(fmt.Sprint(err), `line 3: key "app/events"`) {
 				t.Errorf("%s: got %v", edit[1], err)
 			}
 		}

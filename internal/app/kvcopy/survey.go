@@ -76,9 +76,13 @@ func (im *importer) surveyBatch(ctx context.Context, batch []*entry) error {
 
 // checkFit returns an error if the differences cannot fit into a transaction.
 func (im *importer) checkFit() error {
-	if len(im.differing) <= transactionKeysMax && im.cost <= im.costMax {
+	keysMax := optionalKeysMax
+	if im.mustBeAtomic() {
+		keysMax = transactionKeysMax
+	}
+	if len(im.differing) <= keysMax && im.cost <= im.costMax {
 		return nil
 	}
-	return fmt.Errorf("the change has %s and about %d bytes, and a transaction holds %d keys and %d bytes (transaction-bytes-max)",
-		text.Count(len(im.differing), "key"), im.cost, transactionKeysMax, im.costMax)
+	return fmt.Errorf("the change has %s and about %d bytes, and a transaction of this import holds %d keys and %d bytes (transaction-bytes-max)",
+		text.Count(len(im.differing), "key"), im.cost, keysMax, im.costMax)
 }
