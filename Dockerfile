@@ -2,7 +2,7 @@
 #
 #   docker build --build-arg COMMIT="$(git rev-parse HEAD)" -t kahuna .
 #   docker run -e KAHUNA_REQUIREPASS="$KAHUNA_PASSWORD" -p 127.0.0.1:6379:6379 -v kahuna:/data kahuna
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -111,11 +111,11 @@ func TestOwnWritesAreInvalidatedAtOnce(t *testing.T) {
 			"MULTI;RENAME k j;PING;EXEC":           ok + queued + queued + "*2\r\n" + ok + pong + k,
 			"EVAL return(redis.call('del','k')) 0": ":1\r\n" + k,
 			// These change nothing.
-			"SET k 2 NX":                               "_\r\n",
-			"COPY k j":                                 ":1\r\n",
-			"MULTI;SET k 2;DISCARD":                    ok + queued + ok,
-			"BEGIN;SET k 2;ROLLBACK;SET j 2":           "",
-			"EVAL return(redis.call('setnx','k',2)) 0": ":0\r\n",
+			"SET k 2 NX":                     "_\r\n",
+			"COPY k j":                       ":1\r\n",
+			"MULTI;SET k 2;DISCARD":          ok + queued + ok,
+			"BEGIN;SET k 2;ROLLBACK;SET j 2": "",
+			"EVAL return(redis.call('setnx','k',2)) 0":                                       ":0\r\n",
 			"CLIENT TRACKING ON NOLOOP" + strings.TrimSuffix(mode, " PREFIX k") + ";SET k 2": ok + ok,
 		} {
 			r := newFixture(command.Limits{})

@@ -1,10 +1,9 @@
 package kvfile
 
 import (
+	"encoding/json/jsontext"
 	"io"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // spoolMemoryMax lets a small import work without a temporary directory.

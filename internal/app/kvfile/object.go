@@ -2,11 +2,10 @@ package kvfile
 
 import (
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // member is a member of a JSON object.

@@ -1,13 +1,12 @@
 package kvfile
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 const knownFormats = "the file must be the output of kahuna kv export, consul kv export, or etcdctl get --prefix -w json"
