@@ -18,7 +18,7 @@ func buildJava(t *testing.T) []string {
 	const project = "testdata/clients/java"
 	quickStart := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
 	dir := t.TempDir()
-	need(t, "JDK 17 or newer", exec.Command("javac", "--release", "17", "-version"))
+	need(t, "JDK 25 or newer", exec.Command("javac", "--release", "25", "-version"))
 	resolve := exec.Command("mvn", "-B", "-q", "-f", project, "dependency:build-classpath", "-Dmdep.outputFile="+dir+"/classpath")
 	resolve.Env = append(os.Environ(), "MAVEN_OPTS="+strings.Join(quickStart, " ")+" "+os.Getenv("MAVEN_OPTS"))
 	need(t, "Maven and the libraries of "+project, resolve)
@@ -47,7 +47,7 @@ func buildJava(t *testing.T) []string {
 // buildRust builds the program for redis-rs, in CARGO_TARGET_DIR if that is set.
 func buildRust(t *testing.T) []string {
 	const manifest = "--manifest-path=testdata/clients/rust/Cargo.toml"
-	need(t, "Cargo 1.91 or newer and the crates of testdata/clients/rust", exec.Command("cargo", "fetch", "--locked", "--target=host-tuple", manifest))
+	need(t, "Cargo 1.100 or newer and the crates of testdata/clients/rust", exec.Command("cargo", "fetch", "--locked", "--target=host-tuple", manifest))
 	target := cmp.Or(os.Getenv("CARGO_TARGET_DIR"), t.TempDir())
 	compile(t, exec.Command("cargo", "build", "--frozen", manifest, "--target-dir", target))
 	return []string{filepath.Join(target, "debug", "kahuna-compat")}
@@ -68,7 +68,7 @@ func compile(t *testing.T, cmd *exec.Cmd) {
 
 // python returns a command that has the packages of requirements.txt and Kahuna's client.
 func python(t *testing.T, args ...string) []string {
-	command := []string{"env", "PYTHONPATH=" + os.Getenv("TEST_PYTHON_LIBRARIES") + ":../../clients/python/src", debianPython, "-B"}
+	command := []string{"env", "PYTHONPATH=" + os.Getenv("TEST_PYTHON_LIBRARIES") + ":../../clients/python/src", "python3", "-B"}
 	find := "import importlib.util, sys; sys.exit(not importlib.util.find_spec('celery'))"
 	need(t, "the packages of testdata/clients/requirements.txt in TEST_PYTHON_LIBRARIES", exec.Command(command[0], append(command[1:], "-c", find)...))
 	return append(command, args...)

@@ -103,10 +103,6 @@ func TestInstallPython(t *testing.T) {
 	t.Parallel()
 	const readme = "../../clients/python/README.md"
 	p := newProject(t)
-	// Debian's interpreter creates no virtual environment without a further package.
-	if others := filepath.SplitList(os.Getenv("TEST_PYTHONS")); len(others) > 0 {
-		p.Env = append(p.Env, "PATH="+filepath.Dir(others[0])+":"+os.Getenv("PATH"))
-	}
 	p.commitSources()
 	p.write("example.py", docrun.Blocks(t, readme, "Example", 1)[0])
 	blocks := docrun.Blocks(t, readme, "Install", 2)

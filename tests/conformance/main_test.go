@@ -20,9 +20,6 @@ import (
 // patience bounds every wait for something that must happen. Only a failing test waits this long.
 const patience = 2 * time.Minute
 
-// debianPython is the interpreter that Debian's packages are for.
-const debianPython = "/usr/bin/python3"
-
 var (
 	root    = filepath.Join("..", "..")
 	program string // the server
@@ -104,10 +101,11 @@ func copySource(language string, names ...string) (string, error) {
 	return to, os.CopyFS(filepath.Join(to, "src"), os.DirFS(filepath.Join(from, "src")))
 }
 
-// pythons builds the wheel and installs it, for Debian's interpreter and those in TEST_PYTHONS.
+// pythons builds the wheel and installs it, for the interpreters in TEST_PYTHONS.
 var pythons = sync.OnceValues(func() (all []installation, err error) {
-	if _, err := run("", debianPython, "-c", "import setuptools, pip, redis, wheel"); err != nil {
-		return nil, errors.New("a Python package is missing; install python3-redis, python3-pip, python3-setuptools and python3-wheel")
+	interpreters := filepath.SplitList(os.Getenv("TEST_PYTHONS"))
+	if len(interpreters) == 0 {
+		return nil, errors.New("TEST_PYTHONS is empty; set it as .ci/run does")
 	}
 	source, err := copySource("python", "pyproject.toml")
 	if err != nil {
@@ -116,10 +114,10 @@ var pythons = sync.OnceValues(func() (all []installation, err error) {
 	dir := filepath.Join(scratch, "python")
 	const script = `"$0" -m pip wheel -q --no-index --no-deps --no-build-isolation --no-cache-dir . &&
 		"$0" -m pip install -q --no-index --no-deps --target "$1" kahuna_client-*.whl`
-	if _, err := run(source, "sh", "-c", script, debianPython, dir); err != nil {
+	if _, err := run(source, "sh", "-c", script, interpreters[0], dir); err != nil {
 		return nil, err
 	}
-	for _, python := range append([]string{debianPython}, filepath.SplitList(os.Getenv("TEST_PYTHONS"))...) {
+	for _, python := range interpreters {
 		version, err := run("", python, "-c", "import redis; print(redis.VERSION[0])")
 		if err != nil {
 			return nil, err

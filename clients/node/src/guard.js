@@ -79,7 +79,6 @@ export class Guard {
       return await storage.run([...this.#outerIds, id], work);
     } finally {
       running.delete(id);
-      if (running.size === 0) storage.disable(); // Before Node.js 24, an enabled storage slows down all promises of the process.
     }
   }
 

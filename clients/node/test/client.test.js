@@ -554,9 +554,3 @@ test("a context that outlives its attempt is outside", async () => {
   let late;
   await contend([take, () => (late = AsyncResource.bind(take)), () => late()]);
 });
-
-test("the storage of the guard is disabled while no function runs", async (t) => {
-  const disable = t.mock.method(AsyncLocalStorage.prototype, "disable");
-  await client.transaction(() => client.transaction(() => {}).then(() => assert.equal(disable.mock.callCount(), 0)));
-  assert.equal(disable.mock.callCount(), 1);
-});

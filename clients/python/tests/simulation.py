@@ -37,12 +37,12 @@ class Call:
     """Commands that were sent together."""
 
     at: float
-    connection: "FakeConnection"
+    connection: FakeConnection
     commands: list[list[str]]
 
 
 class FakeConnection:
-    def __init__(self, server: "Server", address: str, peer: str) -> None:
+    def __init__(self, server: Server, address: str, peer: str) -> None:
         self.server = server
         self.address = address
         self.peer = peer

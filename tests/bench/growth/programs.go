@@ -210,7 +210,7 @@ await client.close();
 
 // findPython sets the marks "python" and "pythonpath" to an interpreter that has redis-py, and to its search path.
 func findPython(e *Env) {
-	candidates := append(filepath.SplitList(os.Getenv("TEST_PYTHONS")), "python3", "/usr/bin/python3")
+	candidates := append(filepath.SplitList(os.Getenv("TEST_PYTHONS")), "python3")
 	for _, program := range candidates {
 		if e.marks["python"] == "" && exec.CommandContext(e.ctx, program, "-c", "import redis").Run() == nil {
 			e.marks["python"] = program

@@ -4,7 +4,7 @@ import functools
 import inspect
 import sys
 from collections.abc import AsyncGenerator, Callable, Iterator
-from typing import Any, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Self
 
 from . import aio
 from ._blocks import deferred_error, finished, is_generator_function
@@ -16,12 +16,8 @@ from ._request import Arg
 from ._runtime import ThreadRuntime, run_blocking
 from .errors import KahunaError
 
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R", bound=Renewable)
 
-
-def _iterate(items: AsyncGenerator[T, None]) -> Iterator[T]:
+def _iterate[T](items: AsyncGenerator[T]) -> Iterator[T]:
     try:
         while True:
             yield run_blocking(items.__anext__())
@@ -31,7 +27,7 @@ def _iterate(items: AsyncGenerator[T, None]) -> Iterator[T]:
         run_blocking(items.aclose())
 
 
-class _Renewable(Generic[R]):
+class _Renewable[R: Renewable]:
     """A with block releases it at the end, and raises LostError if it was lost meanwhile."""
 
     def __init__(self, core: R) -> None:
@@ -130,7 +126,7 @@ class Lock:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         run_blocking(self._core._blocks.close(sys._getframe(1))._exit(failed=kind is not None))
 
-    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+    def __call__[**P, T](self, function: Callable[P, T]) -> Callable[P, T]:
         if inspect.iscoroutinefunction(function) or is_generator_function(function):
             raise deferred_error(function)
 
@@ -380,7 +376,7 @@ class Client:
             self._core.watch(prefix, since=since, exact=exact, keys_only=keys_only, meta=meta, cancel=cancel)
         )
 
-    def transaction(
+    def transaction[T](
         self,
         function: Callable[[Transaction], T],
         *,

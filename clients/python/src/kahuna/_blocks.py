@@ -5,9 +5,6 @@ import inspect
 import threading
 from collections.abc import Coroutine
 from types import FrameType
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 _EXPLICIT = object()  # the key of a block that a program has begun with a call of __enter__
 
@@ -21,7 +18,7 @@ def _key(frame: FrameType) -> object:
     return frame
 
 
-class Blocks(Generic[T]):
+class Blocks[T]:
     """The holds of the open with blocks of one lock object.
 
     Python does not tell __exit__ which block ends, and the thread or task does not identify it: generators
@@ -86,7 +83,7 @@ def deferred_error(function: object) -> TypeError:
     return TypeError(f"the body of {function!r} would run after the release; acquire the lock inside it")
 
 
-def finished(function: object, result: T) -> T:
+def finished[T](function: object, result: T) -> T:
     """Return the result of a decorated function, or raise TypeError if its work is still to be done.
 
     Another decorator can hide the kind of a function, so only the result shows it.

@@ -328,7 +328,7 @@ def _pack(connection: Any, commands: Commands) -> bytes:
     return b"".join(part for args in commands for part in connection.pack_command(*args))
 
 
-_wakeable: "weakref.WeakSet[ThreadConnection]" = weakref.WeakSet()
+_wakeable: weakref.WeakSet[ThreadConnection] = weakref.WeakSet()
 
 
 class ThreadConnection:
@@ -510,7 +510,7 @@ def _await_ready(sockets: list[Any], timeout: float, *, write: bool) -> list[int
     return [descriptor for descriptor, events in poll.poll(timeout * 1000) if events != select.POLLOUT]
 
 
-def wake_waiter(waiter: "asyncio.Future[None]") -> None:
+def wake_waiter(waiter: asyncio.Future[None]) -> None:
     """Wake the task that awaits a future, unless that has happened or its event loop is closed."""
     if not waiter.done() and not waiter.get_loop().is_closed():
         waiter.set_result(None)
@@ -518,7 +518,7 @@ def wake_waiter(waiter: "asyncio.Future[None]") -> None:
 
 # The parent's connections in a forked child. Their finalizers would use the selector of the event
 # loop, which the child shares with the parent.
-_inherited: list["AsyncConnection"] = []
+_inherited: list[AsyncConnection] = []
 
 
 class AsyncConnection:
@@ -527,7 +527,7 @@ class AsyncConnection:
         endpoint: Endpoint,
         resolver: Resolver | None,
         timeout: float,
-        start: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"],
+        start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
     ) -> None:
         self._endpoint = endpoint
         self._connection = endpoint.new_connection(resolver, None, timeout)  # call bounds the whole exchange
@@ -645,7 +645,7 @@ class AsyncConnection:
 
         reader.feed_data = record
 
-    async def _send_and_read(self, commands: Commands, replies: list[Any], last: "asyncio.Task[None] | None") -> None:
+    async def _send_and_read(self, commands: Commands, replies: list[Any], last: asyncio.Task[None] | None) -> None:
         if last is not None:
             await last  # it reads its own late replies
         unread = len(self._naming)

@@ -115,7 +115,7 @@ class _LeadershipOnLease(Leadership):
                     await Request(self._pool, scope).follow(self._delete_key())
                 if self.token not in tokens:
                     return
-            except (UnavailableError, UncertainError):
+            except UnavailableError, UncertainError:
                 pass
             except KahunaError as error:
                 if scope.error() is None:
@@ -162,7 +162,7 @@ class Election:
                     lease = await grant_lease(self._pool, self.ttl, wait, near=self.name)
                     joined = True
                     return await self._stand(lease, value, until, cancel)
-                except (LostError, UnavailableError, UncertainError):
+                except LostError, UnavailableError, UncertainError:
                     wait.check()
                     if not joined or until is None or _clock.now() >= until:
                         raise
@@ -181,7 +181,7 @@ class Election:
         """Return the key that the leader has published, or None while there is no leader."""
         return await Keys(self._pool).get(self.name)
 
-    async def observe(self, *, cancel: Cancellation | None = None) -> AsyncGenerator[Entry | None, None]:
+    async def observe(self, *, cancel: Cancellation | None = None) -> AsyncGenerator[Entry | None]:
         """Yield the current leader and then every change.
 
         An observer that falls behind the retained history continues with the current leader.

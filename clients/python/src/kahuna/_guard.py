@@ -25,7 +25,7 @@ _DELETIONS = {"KDEL", "DEL"}
 
 _Name = tuple[str, bytes]  # "key" or "sequence", and the name
 
-_running: ContextVar[tuple["Guard", ...]] = ContextVar("kahuna transactions", default=())
+_running: ContextVar[tuple[Guard, ...]] = ContextVar("kahuna transactions", default=())
 
 
 def _caller() -> object:
@@ -61,7 +61,7 @@ def _writes(command: str, args: Sequence[Arg]) -> bool:
 class Guard:
     """Records the names of one attempt, and checks its writes against the attempts whose functions have started it."""
 
-    def __init__(self, pool: Pool, previous: "Guard | None" = None) -> None:
+    def __init__(self, pool: Pool, previous: Guard | None = None) -> None:
         self._pool = pool
         self._caller: object = None  # None unless the function is running
         self._outer = [guard for guard in _running.get() if guard._pool is pool and guard._caller == _caller()]

@@ -18,7 +18,7 @@ class Lifetime:
     before its overdue timers. In a forked child, every inherited Lifetime has ended.
     """
 
-    def __init__(self, runtime: Runtime, parent: "Lifetime | None" = None) -> None:
+    def __init__(self, runtime: Runtime, parent: Lifetime | None = None) -> None:
         self.runtime = runtime
         self.deadline = math.inf  # a time of _clock.now
         self.overdue = ""  # the message of the error at the deadline

@@ -13,7 +13,7 @@ import os
 import socket
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 import redis
 import redis.asyncio
@@ -21,8 +21,6 @@ import redis.asyncio
 from . import _clock
 from ._connection import AsyncConnection, Connection, Endpoint, ThreadConnection, wake_waiter
 from ._resolver import Resolver
-
-T = TypeVar("T")
 
 # The longest single wait.
 _WAIT_MAX = 3600.0
@@ -71,7 +69,7 @@ class Runtime(Protocol):
     def run_callback(self, callback: Coroutine[Any, Any, None]) -> None:
         """Run a coroutine of the program on an event loop. join does not wait for it, so it may close the client."""
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run work to its end, even if the calling task is cancelled."""
 
     async def join(self) -> None:
@@ -88,7 +86,7 @@ def _is_patched() -> bool:
     return not (native_sockets and native_threads)
 
 
-def run_blocking(work: Awaitable[T]) -> T:
+def run_blocking[T](work: Awaitable[T]) -> T:
     """Run a coroutine that waits only through a ThreadRuntime."""
     try:
         next(work.__await__())
@@ -190,7 +188,7 @@ class ThreadRuntime:
     def run_callback(self, callback: Coroutine[Any, Any, None]) -> None:
         asyncio.run(callback)
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, work: Coroutine[Any, Any, T]) -> T:
         return await work
 
     async def join(self) -> None:
@@ -252,14 +250,14 @@ class AsyncRuntime:
         self._pid = os.getpid()
         return False
 
-    def _start(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def _start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task whose error matters only if somebody waits for it."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._forget)
         return task
 
-    def _forget(self, task: "asyncio.Task[Any]") -> None:
+    def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()
@@ -287,7 +285,7 @@ class AsyncRuntime:
         self._callbacks.add(task)
         task.add_done_callback(self._callbacks.discard)
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+    async def shield[T](self, work: Coroutine[Any, Any, T]) -> T:
         return await asyncio.shield(self._start(work))
 
     async def join(self) -> None:
