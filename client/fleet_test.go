@@ -300,7 +300,7 @@ func TestSlownessDoublesOnlyATimeoutThatIsTooShort(t *testing.T) {
 	for replyTime, want := range map[time.Duration]bool{900 * time.Millisecond: false, 1100 * time.Millisecond: true} {
 		r := renewer{pool: p, slowness: slowness{late: true}}
 		r.slowness.record(batchPlan{timeout: time.Second, failures: 1}, &batchResult{replyTime: replyTime}, 1800*time.Millisecond)
-		if plan := r.plan([]*schedule{{renewal: renewal{ttl: TTLDefault}, ends: p.clock.now().Add(time.Minute)}}); plan.kind != slowCluster || (plan.extra == plan.timeout) != want {
+		if plan := r.plan([]*schedule{{ttl: TTLDefault, ends: p.clock.now().Add(time.Minute)}}); plan.kind != slowCluster || (plan.extra == plan.timeout) != want {
 			t.Errorf("after a reply in %v, the plan is %+v", replyTime, plan)
 		}
 	}

@@ -219,8 +219,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 	h.call.ReplyUnused = unused
 	began := h.s.h.Now()
 	err := h.call.Perform(h.ctx, &h.request)
-	var user resp.Error
-	if errors.As(err, &user) {
+	if user, ok := errors.AsType[resp.Error](err); ok {
 		reply.Reset()
 		reply.Error(string(user))
 		err = nil

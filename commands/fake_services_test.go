@@ -37,9 +37,9 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 	case o.Since > at:
 		return op.Outcome{Err: router.ErrFuture}
 	case o.Since == 0:
-		return op.Outcome{Result: op.Result{TS: at}}
+		return op.Outcome{TS: at}
 	case o.Since < op.FromUnixMilli(1_740_000_000_000):
-		return op.Outcome{Result: op.Result{Status: op.Collected}}
+		return op.Outcome{Status: op.Collected}
 	}
 	var items []op.Item
 	for _, h := range f.fake.state.rows {
@@ -53,10 +53,10 @@ func (f fakeFeed) changes(o *op.Changes) op.Outcome {
 	slices.SortFunc(items, func(a, b op.Item) int { return cmp.Or(cmp.Compare(a.TS, b.TS), bytes.Compare(a.Key, b.Key)) })
 	for i := range items {
 		if i >= int(o.Limit) && items[i].TS != items[i-1].TS {
-			return op.Outcome{Result: op.Result{Items: items[:i], TS: items[i-1].TS}}
+			return op.Outcome{Items: items[:i], TS: items[i-1].TS}
 		}
 	}
-	return op.Outcome{Result: op.Result{Items: items, TS: at}}
+	return op.Outcome{Items: items, TS: at}
 }
 
 func (f fakeFeed) HasRead(op.Timestamp) bool { return f.fake.feedHasRead }

@@ -185,7 +185,7 @@ func (b oneEntry) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 		return []op.Outcome{*b.outcome}
 	}
 	results, done, err := fakeLeaseBackend{b.fake}.Atomic(ctx, op.MultiOf(ops[0]).Ops, nil)
-	return []op.Outcome{{Result: op.Result{Done: done, Sub: results}, Err: err}}
+	return []op.Outcome{{Done: done, Sub: results, Err: err}}
 }
 
 // An attempt on the last key takes nothing while an earlier key exists. It is repeated only if it has
@@ -204,7 +204,7 @@ func TestPopOfLastKey(t *testing.T) {
 		{"PING", nil, wait.Empty, "*-1"},
 		{"PING", &op.Outcome{Err: router.ErrParted}, wait.Reserved, "*-1"},
 		{"PING", &op.Outcome{Err: router.ErrTooLarge}, wait.Reserved, "*-1"},
-		{"PING", &op.Outcome{Result: op.Result{Status: op.TooLarge}}, wait.Reserved, "*-1"},
+		{"PING", &op.Outcome{Status: op.TooLarge}, wait.Reserved, "*-1"},
 		{"PING", &op.Outcome{Err: router.ErrUncertain}, wait.Complete, "-UNCERTAIN"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -40,8 +40,8 @@ func TestViolations(t *testing.T) {
 	} {
 		v := viewtest.New()
 		v.Begin(9)
-		h := foundHold{holder: holder{Hold: Hold{Hold: hold("a", 5)}}}
-		l := lock{State: State{Permits: 1, Holds: []Hold{h.Hold}}, v: v, name: []byte("l")}
+		h := foundHold{Hold: Hold{Hold: hold("a", 5)}}
+		l := lock{Permits: 1, Holds: []Hold{h.Hold}, v: v, name: []byte("l")}
 		if got := invariants.Catch(func() { c.bug(&l, &h) }); !strings.Contains(got, c.want) {
 			t.Errorf("case %d: got the violation %q, want %q", i, got, c.want)
 		}

@@ -24,7 +24,7 @@ func ofSize(t *testing.T, rules op.ClusterVersion, second bool, size int) (*fixt
 		f.share(0, 1, 0)
 	}
 	s := stored(t, f.v)
-	s.Holds = append(s.Holds, Hold{Hold: op.Hold{Owner: make([]byte, size), Token: 3, Granted: 3, TTLMilli: 1}})
+	s.Holds = append(s.Holds, Hold{Owner: make([]byte, size), Token: 3, Granted: 3, TTLMilli: 1})
 	excess := len(s.encodeV1()) - size
 	return f, &op.LockAcquire{Name: name, Owner: make([]byte, size-excess), TTLMilli: 1, Shared: true}
 }
@@ -67,7 +67,7 @@ func TestMoveLimit(t *testing.T) {
 	f := &fixture{t, viewtest.New(), 31} // Moving such a hold costs 1 KiB.
 	s := State{Shared: true}
 	for i := range 300 {
-		s.Holds = append(s.Holds, Hold{Hold: op.Hold{Owner: f.owner(i), Token: 1, Granted: 1, TTLMilli: 1}})
+		s.Holds = append(s.Holds, Hold{Owner: f.owner(i), Token: 1, Granted: 1, TTLMilli: 1})
 	}
 	f.put(op.Lock(name), s.encode())
 	step(t, f.v, &op.LockExtend{Name: name, Owner: f.owner(0), TTLMilli: 1})
@@ -78,7 +78,7 @@ func TestMoveLimit(t *testing.T) {
 
 func TestDecode(t *testing.T) {
 	// The commands of a transaction share a timestamp, and so a token.
-	hold := Hold{Hold: op.Hold{Token: 1, Granted: 1, TTLMilli: 50}, Started: 7}
+	hold := Hold{Token: 1, Granted: 1, TTLMilli: 50, Started: 7}
 	s := State{Shared: true, Holds: []Hold{hold, hold}}
 	value := s.encode()
 	if got, err := Decode(mvcc.Record{Type: op.TypeString, Value: value}); err != nil || fmt.Sprint(got) != fmt.Sprint(s) {

@@ -53,7 +53,7 @@ func (a *At) Export(sp op.Space, from, to op.Position, after op.Name, since op.T
 // replace it, because the backup lacks its pages, so the result is then a tombstone.
 func substitute(lost, current stored) stored {
 	if current.Type.IsCollection() && !lost.Type.IsCollection() {
-		return stored{Record: Record{TS: current.TS, Rev: current.Rev, Type: lost.Type, Deleted: true}}
+		return stored{TS: current.TS, Rev: current.Rev, Type: lost.Type, Deleted: true}
 	}
 	if !current.Deleted {
 		current.Lease = lost.Lease

@@ -129,7 +129,7 @@ func TestExportVersionsSharesItsScans(t *testing.T) {
 	}
 	f.read(func(r mvcc.Reader, _ *collector) error {
 		counter, got := &scanCounter{Reader: r}, map[string]bool{}
-		o := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: since}}
+		o := &op.ExportVersions{Space: op.SpaceKey, Since: since}
 		err := mvcc.NewAt(counter, 9).ExportVersions(o, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {
 			got[fmt.Sprint(string(n.Key), "@", rec.TS)] = true
 			return true, nil

@@ -251,8 +251,7 @@ func shorten(value []byte) string {
 }
 
 func failure(err error) string {
-	var met *mvcc.IntentError
-	if errors.As(err, &met) {
+	if met, ok := errors.AsType[*mvcc.IntentError](err); ok {
 		return "intent on " + string(met.Intent.Name.Key)
 	}
 	return fmt.Sprint(err)

@@ -102,7 +102,7 @@ func (s *stored) flushedBy(t op.Timestamp) bool {
 
 // flushTombstone returns the deletion that the version's flush stands for.
 func (s *stored) flushTombstone() stored {
-	return stored{Record: Record{TS: s.flushedAt, Rev: s.Rev, Type: s.Type, Deleted: true}}
+	return stored{TS: s.flushedAt, Rev: s.Rev, Type: s.Type, Deleted: true}
 }
 
 // FindHidden calls fn for the keys from lo to hi whose current version is hidden, and for those with an

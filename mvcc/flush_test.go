@@ -103,7 +103,7 @@ func TestExportListsAFlushAsADeletion(t *testing.T) {
 		{0, 50, 9, "2@20#2 1@10#1"},
 		{0, 21, 9, "2@20#2 1@10#1"},
 	} {
-		o := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: c.since}, Below: c.below}
+		o := &op.ExportVersions{Space: op.SpaceKey, Since: c.since, Below: c.below}
 		if c.below > 0 {
 			o.After = key("a")
 		}

@@ -128,12 +128,12 @@ func resolveBytes(n op.Name, cur *stored, valueBytes int) int {
 // PutIntent writes an intent that Admit has accepted. Writing it again keeps the first prewrite
 // timestamp, which must stay below a commit timestamp that may have been allocated since.
 func (w Writer) PutIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
-	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: recordFormat})
+	return w.putIntent(&intent{Txn: txn, Primary: primary, Prewritten: now, write: write, format: recordFormat})
 }
 
 // PutReadIntent is PutIntent for a read intent on the name of a write.
 func (w Writer) PutReadIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
-	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: op.Write{Name: write.Name}, format: readFormat})
+	return w.putIntent(&intent{Txn: txn, Primary: primary, Prewritten: now, write: op.Write{Name: write.Name}, format: readFormat})
 }
 
 func (w Writer) putIntent(i *intent) error {

@@ -52,7 +52,7 @@ func (p *pipelined) bytes(n op.Name) (bytes int) {
 	for i := range p.writes {
 		value := p.writes[i].Value
 		bytes += replaceBytes(n, &old, len(value))
-		old = stored{Record: Record{Value: value}, chunks: uint64(len(value))}
+		old = stored{Value: value, chunks: uint64(len(value))}
 	}
 	return bytes
 }
@@ -145,7 +145,7 @@ func PipelinedResolveBytes(r Reader, write *op.Write) (int, error) {
 
 // PutPipelinedIntent is PutIntent for such a write.
 func (w Writer) PutPipelinedIntent(now op.Timestamp, txn op.TxnID, primary op.Name, write op.Write) error {
-	return w.putIntent(&intent{Intent: op.Intent{Txn: txn, Primary: primary, Prewritten: now}, write: write, format: pipelinedFormat})
+	return w.putIntent(&intent{Txn: txn, Primary: primary, Prewritten: now, write: write, format: pipelinedFormat})
 }
 
 // resolvePipelined commits the intent of a pipeline. cur is the current record of its name.

@@ -252,8 +252,7 @@ func answer(text string, err error) string {
 }
 
 func errorText(err error) string {
-	var met *mvcc.IntentError
-	if errors.As(err, &met) {
+	if met, ok := errors.AsType[*mvcc.IntentError](err); ok {
 		i := met.Intent
 		return fmt.Sprintf("intent of %s at %s, prewritten %s, home %s", viewtest.Time(i.Txn), storetest.Name(i.Name),
 			viewtest.Time(i.Prewritten), storetest.Name(i.Primary))

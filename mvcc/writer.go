@@ -183,7 +183,7 @@ func (w Writer) archive(n op.Name, old stored, raw []byte, next *Record) {
 // putPlaceholder lets Collect find the tombstone of a name; see invariant 3 in collect.go. due is
 // empty, or the tombstone's timestamp, which spares the scan a lookup of the name in every round.
 func (w Writer) putPlaceholder(n op.Name, due []byte) {
-	s := stored{Record: Record{Value: due}}
+	s := stored{Value: due}
 	w.Batch.Set(storage.AppendHistory(nil, n, 0), s.encode())
 }
 

@@ -183,7 +183,7 @@ func FuzzHandleCall(f *testing.F) {
 
 // Nodes of different releases exchange these bytes.
 func TestTransferRequestFormat(t *testing.T) {
-	plain := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("b")}}
+	plain := raft.TimeoutNowRequest{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("b")}
 	want, m := "\x03\x01a\x01b\x07", &transferRequest{plain, 7}
 	decoded, err := decodeRequest(kindTimeoutNow, []byte(want))
 	if got := encodeRequest(nil, m); string(got) != want || err != nil || !reflect.DeepEqual(decoded, m) {

@@ -198,9 +198,7 @@ func (e *elector) poll(v *view, leader raft.ServerAddress, term uint64) bool {
 	t := e.inst.transport
 	last := t.state.LastPosition()
 	req := &raft.RequestPreVoteRequest{
-		RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.inst.group.voters.self), Addr: []byte(t.LocalAddr()),
-		},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.inst.group.voters.self), Addr: []byte(t.LocalAddr()),
 		Term: term, LastLogTerm: last.term, LastLogIndex: last.index,
 	}
 	if abstains(t.state, req) {

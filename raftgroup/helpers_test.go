@@ -9,7 +9,7 @@ import (
 
 // timeoutNow returns a leader's request to campaign.
 func timeoutNow(from *node) *raft.TimeoutNowRequest {
-	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.id), Addr: []byte(from.id)}}
+	return &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from.id), Addr: []byte(from.id)}
 }
 
 // vote requests a node's vote as in a leadership transfer. The candidate's log ends at index last

@@ -105,5 +105,5 @@ func (w groupState) CampaignIfDemoted() {
 
 // newTimeoutNow returns a request that makes the local Raft campaign without a pre-vote.
 func newTimeoutNow() *raft.TimeoutNowRequest {
-	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	return &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax}
 }

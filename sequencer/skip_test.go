@@ -48,7 +48,7 @@ func TestSkipEqualsSingleAllocations(t *testing.T) {
 
 func TestBehind(t *testing.T) {
 	at := func(step, last int64) op.SeqState {
-		return op.SeqState{SeqSettings: op.SeqSettings{Step: step, Min: -9, Max: 9}, Last: last, Started: true}
+		return op.SeqState{Step: step, Min: -9, Max: 9, Last: last, Started: true}
 	}
 	unused, cycling := at(1, 0), at(1, 5)
 	unused.Started, cycling.Cycle = false, true

@@ -136,8 +136,7 @@ var errorPrefix = []struct {
 // ErrorText returns the reply for err. An unrecognized error becomes UNCERTAIN, because only the
 // errors in errorPrefix are known to have changed nothing.
 func ErrorText(err error) string {
-	var user resp.Error
-	if errors.As(err, &user) {
+	if user, ok := errors.AsType[resp.Error](err); ok {
 		return string(user)
 	}
 	if ended, ok := errors.AsType[*coord.NotHeldError](err); ok {

@@ -400,5 +400,5 @@ func ToUnsigned(p *Parser, a []byte) uint64 {
 
 // Count returns the operation that counts the keys of the database in a range.
 func (p *Parser) Count(from, to op.Position) *op.CountDatabase {
-	return &op.CountDatabase{Count: op.Count{Space: op.SpaceKey, From: from, To: to}, DB: p.DB}
+	return &op.CountDatabase{Space: op.SpaceKey, From: from, To: to, DB: p.DB}
 }

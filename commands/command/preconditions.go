@@ -35,7 +35,7 @@ func (pre *Preconditions) TakeLease(p *Parser, n op.Name) bool {
 	if pre.Attach != nil || !p.Is("LEASE") {
 		return false
 	}
-	pre.Attach = &op.LeaseAttach{Member: op.Member{ID: TakeLeaseID(p), Name: n}, Caller: p.Host.Caller()}
+	pre.Attach = &op.LeaseAttach{ID: TakeLeaseID(p), Name: n, Caller: p.Host.Caller()}
 	return true
 }
 

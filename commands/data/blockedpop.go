@@ -48,7 +48,7 @@ const (
 
 // popOrWait executes a blocking command outside a transaction.
 func (b *popCommand) popOrWait(ctx context.Context, c *command.Call, received time.Time) (*command.Wait, error) {
-	p := &blockedPop{popCommand: b, consumer: consumer{client: c.Client, conn: ctx, received: received}}
+	p := &blockedPop{popCommand: b, client: c.Client, conn: ctx, received: received}
 	block, err := c.KeyWaits.TryKeys(ctx, wait.KeyCommand{Keys: distinctNames(b.keys), Type: p.typ, Try: p.tryFirst, TryLast: p.tryLast})
 	if block == nil {
 		return nil, p.finish(ctx, c, op.Outcome{Err: err})

@@ -169,7 +169,7 @@ func (m *transfer) apply(ctx context.Context, tx *command.Call) error {
 	if err != nil {
 		return err
 	}
-	put := &op.Restore{PutRaw: op.PutRaw{Key: m.to, Type: src.Key().Type, Value: src.Value}}
+	put := &op.Restore{Key: m.to, Type: src.Key().Type, Value: src.Value}
 	if src.ExpireAt != 0 {
 		put.Expiry = op.Expiry{Mode: op.ExpiryAt, Milli: src.ExpireAt.UnixMilli()}
 	}

@@ -65,7 +65,7 @@ func TestAnnouncements(t *testing.T) {
 	attachment := lease.Attachment(key)
 	release := op.Multi{Ops: []op.Op{&op.Set{Key: lock}, &op.LockRelease{Name: lock, Owner: me}}}
 	pipelined := func(deleted bool) *op.Prewrite {
-		value := op.EncodePipelinedWrites([]op.PipelinedWrite{{Write: op.Write{Deleted: deleted}}})
+		value := op.EncodePipelinedWrites([]op.PipelinedWrite{{Deleted: deleted}})
 		return &op.Prewrite{Pipelined: true, Writes: []op.Write{{Name: attachment, Value: value}}}
 	}
 	for cell, ops := range map[op.Cell][]op.Op{
@@ -75,9 +75,9 @@ func TestAnnouncements(t *testing.T) {
 			&op.LeaseRelease{Member: hold}, &release, &op.Prepare{Multi: release}, &op.CommitMulti{Multi: release},
 		},
 		lockCell: {
-			&op.LockBreak{Name: lock, Owner: me, AnyOwner: true}, &op.Import{Row: op.Row{Name: op.Lock(lock)}},
+			&op.LockBreak{Name: lock, Owner: me, AnyOwner: true}, &op.Import{Name: op.Lock(lock)},
 			&op.Prewrite{Writes: []op.Write{{Name: op.Lock(lock)}}}, &op.Effects{Writes: []op.Write{{Name: hold.Name}}},
-			&op.PrewriteSince{Prewrite: op.Prewrite{Writes: []op.Write{{Name: op.Lock(lock)}, op.ReadIntent(lease.Name())}, ReadIntents: 1}},
+			&op.PrewriteSince{Writes: []op.Write{{Name: op.Lock(lock)}, op.ReadIntent(lease.Name())}, ReadIntents: 1},
 		},
 		leaseCell: {
 			&op.LeaseGrant{ID: lease}, &op.LeaseSeal{ID: lease}, &op.LeaseDelete{ID: lease}, &op.LeaseRenew{ID: lease, Rebind: true},

@@ -104,7 +104,7 @@ func TestAssertionProvesItsHold(t *testing.T) {
 
 func TestFactProvesOnlyItsPrecondition(t *testing.T) {
 	w := &world{now: 100}
-	held, attach, holder := w.grant(0), &op.LeaseAttach{Member: op.Member{ID: lease, Name: key}}, &op.LeaseHeld{ID: lease}
+	held, attach, holder := w.grant(0), &op.LeaseAttach{ID: lease, Name: key}, &op.LeaseHeld{ID: lease}
 	w.run(attach, op.Result{})
 	w.run(holder, op.Result{})
 	for _, o := range []op.Op{held, attach, holder} {
@@ -113,8 +113,8 @@ func TestFactProvesOnlyItsPrecondition(t *testing.T) {
 	for name, o := range map[string]op.Op{
 		"token":    &op.LockHeld{Name: lock, Token: held.Token + 1},
 		"lock":     &op.LockHeld{Name: other, Token: held.Token},
-		"name":     &op.LeaseAttach{Member: op.Member{ID: lease, Name: op.Key(other)}},
-		"lease":    &op.LeaseAttach{Member: op.Member{ID: lease + 1, Name: key}},
+		"name":     &op.LeaseAttach{ID: lease, Name: op.Key(other)},
+		"lease":    &op.LeaseAttach{ID: lease + 1, Name: key},
 		"user":     &op.LeaseAttach{Member: attach.Member, Caller: op.Caller{User: other}},
 		"waiter":   &op.LeaseAttach{Member: attach.Member, Waits: true},
 		"binding":  &op.LeaseHeld{ID: lease, Binding: 1},
@@ -122,7 +122,7 @@ func TestFactProvesOnlyItsPrecondition(t *testing.T) {
 	} {
 		w.want(t, "another "+name, o, "unknown")
 	}
-	w.request(&op.LeaseDetach{Member: op.Member{ID: lease, Name: op.Key(other)}})
+	w.request(&op.LeaseDetach{ID: lease, Name: op.Key(other)})
 	w.want(t, "after the pruning of another name", attach, "passes")
 	w.request(&op.LeaseDetach{Member: attach.Member})
 	w.want(t, "after the pruning of its name", attach, "refused")

@@ -80,7 +80,7 @@ func TestReadOfOldRevisionIsStandalone(t *testing.T) {
 
 // A lease must neither run out nor stay forever because a disk is full.
 func TestLeasesWorkOnAFullDisk(t *testing.T) {
-	release := &Prepare{Multi: Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}, &LeaseUnattached{}}}}
+	release := &Prepare{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}, &LeaseUnattached{}}}
 	for _, o := range []Op{&LeaseRenew{}, &LeaseSeal{}, release, &Multi{Ops: []Op{&LockHeld{}, &Delete{}}}} {
 		if !AddsNoData(o) {
 			t.Errorf("%T is refused", o)

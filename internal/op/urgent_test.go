@@ -5,12 +5,12 @@ import "testing"
 func TestUrgentOperations(t *testing.T) {
 	extend, set := &LockExtend{}, &Set{}
 	lock, key := Lock([]byte("l")), Key([]byte("k"))
-	pipeline := func(o Op) Op { return &Prepare{Multi: Multi{Ops: []Op{extend, o, &Pipeline{Behind: []uint32{1, 0}}}}} }
+	pipeline := func(o Op) Op { return &Prepare{Ops: []Op{extend, o, &Pipeline{Behind: []uint32{1, 0}}}} }
 	for want, ops := range map[bool][]Op{
 		true: {
 			extend, &LockRenew{}, &LockRelease{}, &LeaseRenew{}, &LeaseSeal{}, pipeline(&LockRelease{}),
 			&LockInfo{}, &Multi{Ops: []Op{&LeaseHeld{}, &LockRelease{}}},
-			&Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}}}, &CommitMulti{Multi: Multi{Ops: []Op{extend}}},
+			&Multi{Ops: []Op{&LeaseDelete{}, &LeaseDetach{}, &LeaseRelease{}}}, &CommitMulti{Ops: []Op{extend}},
 			&Resolve{Names: []Name{lock}}, &DecideTxn{Primary: lock}, &DeleteRecord{Primary: lock}, &PushTxn{Primary: lock},
 		},
 		false: {

@@ -17,10 +17,10 @@ type Batch struct {
 // NewBatch starts a batch. The caller must call Commit or Discard.
 func (s *Store) NewBatch() *Batch {
 	if err := s.admit(s.writes); err != nil {
-		return &Batch{reader: reader{s: s, ended: err}, err: err}
+		return &Batch{s: s, ended: err, err: err}
 	}
 	s.writes.end()
-	return &Batch{reader: reader{s: s, own: s.writeSets.Get().(*writeSet)}}
+	return &Batch{s: s, own: s.writeSets.Get().(*writeSet)}
 }
 
 // Set writes a key. The batch takes ownership of key and value.

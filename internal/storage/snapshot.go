@@ -19,7 +19,7 @@ type Snapshot struct {
 // Snapshot returns a view of everything committed so far. The caller must close it after all calls
 // on it have returned.
 func (s *Store) Snapshot() *Snapshot {
-	v := &Snapshot{reader: reader{s: s, ended: s.begin()}}
+	v := &Snapshot{s: s, ended: s.begin()}
 	if v.ended == nil {
 		v.view = s.buffer.newView()
 		v.view.idle = &v.idle

@@ -79,8 +79,8 @@ func (x *Stream) ensureGroup(c *Client) bool {
 
 // add adds an entry. The payloads are long enough for the stream to grow into pages.
 func (x *Stream) add(c *Client) {
-	add := checker.StreamAdd{Call: x.w.Now(), Return: history.Never}
-	add.Payload = string(c.Unique("event")) + strings.Repeat("-", c.Rng.IntN(600))
+	add := checker.StreamAdd{Call: x.w.Now(), Return: history.Never,
+		Payload: string(c.Unique("event")) + strings.Repeat("-", c.Rng.IntN(600))}
 	r, end := c.conn().Call("XADD", x.key, "*", "payload", add.Payload)
 	if c.ok(end) {
 		add.ID, add.Return = r.Text, x.w.Now()

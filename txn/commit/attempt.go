@@ -34,7 +34,7 @@ type attempt struct {
 // newAttempt returns an attempt that may take extra time in addition to Txn.Timeout.
 func (d *Driver) newAttempt(ctx context.Context, t Txn, primary op.Name, extra time.Duration) *attempt {
 	deadline := op.EarlierExpiry(t.From.Add((t.Timeout + extra).Milliseconds()), t.Limit)
-	return &attempt{record: record{d: d, id: t.ID, primary: primary}, ctx: ctx, deadline: deadline, send: d.router.Try}
+	return &attempt{d: d, id: t.ID, primary: primary, ctx: ctx, deadline: deadline, send: d.router.Try}
 }
 
 // run runs all phases. prepare runs the first, and returns the commit point.

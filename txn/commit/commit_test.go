@@ -75,7 +75,7 @@ var (
 	namesOf, opsOf                = committest.Names, committest.Ops
 
 	abortedRecord = withRecord(op.TxnState{Status: op.TxnAborted, Deadline: 9})
-	muchLater     = op.Outcome{Result: op.Result{TS: op.Timestamp(1 << 20).Add(1 << 30)}}
+	muchLater     = op.Outcome{TS: op.Timestamp(1 << 20).Add(1 << 30)}
 )
 
 // A record is deleted only after all intents are resolved, and only an outcome that is unknown is uncertain.
@@ -146,7 +146,7 @@ func TestPhasesWithAPendingRecord(t *testing.T) {
 	play(t, []scenario{
 		{"no fault", run, nil, nil, committing + "reply; apply(a) apply(b); forget(a)"},
 		{"a read has changed", run, outcomes{"validate(c)": {conflicting}}, ErrConflict, prewritten + "validate(c); " + undone},
-		{"a read expires", buffered(Buffered{Reads: ReadSet{Expiry: 2}}), outcomes{"now": {usual, {Result: op.Result{TS: 2}}}}, ErrConflict, prewritten + undone},
+		{"a read expires", buffered(Buffered{Reads: ReadSet{Expiry: 2}}), outcomes{"now": {usual, {TS: 2}}}, ErrConflict, prewritten + undone},
 		{"no commit timestamp", run, outcomes{"now": {usual, down}}, router.ErrClusterDown, prewritten + undone},
 		{"a prewrite is in doubt", run, outcomes{"prewrite(b)": {uncertain}}, ErrNotPrepared, prewritten + "reply; abort(a); undo(a); undo(b); forget(a)"},
 		{"splits", run, outcomes{"pending(a)": {split, usual}, "validate(c)": {split, usual}}, nil,
@@ -194,13 +194,13 @@ func TestBoundsOfACommitPoint(t *testing.T) {
 		}), nil, nil, "..."},
 		{"an expiry in another part", bounded(last, func(s *fixture) (_, _ op.Timestamp) {
 			return committest.Sent[*op.CommitMulti](s.Router)[0].EarliestExpiry, 9
-		}), outcomes{"prepare(b)": {{Result: op.Result{Done: true, ExpireAt: 9}}}}, nil, "..."},
+		}), outcomes{"prepare(b)": {{Done: true, ExpireAt: 9}}}, nil, "..."},
 		{"an expiry on the snapshot", bounded(buffered(Buffered{Parallel: true, Reads: ReadSet{Expiry: 9}}), func(s *fixture) (_, _ op.Timestamp) {
 			return committest.Sent[*op.Prewrite](s.Router)[0].Part.Expiry, 9
 		}), nil, nil, "..."},
 		{"the last timestamp of the steps", bounded(buffered(Buffered{Steps: 3}), func(s *fixture) (_, _ op.Timestamp) {
 			return committest.Sent[*op.CommitRecord](s.Router)[0].At, 52
-		}), outcomes{"now": {usual, {Result: op.Result{TS: 50}}}}, nil, "..."},
+		}), outcomes{"now": {usual, {TS: 50}}}, nil, "..."},
 	})
 }
 

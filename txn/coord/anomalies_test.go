@@ -408,7 +408,7 @@ func TestSeveralIntentsWithoutRecords(t *testing.T) {
 			if err != nil {
 				w.t.Fatal(err)
 			}
-			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set(key, "1")}}, Txn: id, Primary: op.Key([]byte(w.keys[2]))})
+			w.must(&op.Prepare{Ops: []op.Op{set(key, "1")}, Txn: id, Primary: op.Key([]byte(w.keys[2]))})
 		}
 		out := w.must(get(w.keys[0]), get(w.keys[1]))
 		w.want([]string{text(out[0]), text(out[1])}, "-", "-")

@@ -34,7 +34,7 @@ func TestFormsOfACommit(t *testing.T) {
 			defer s.c.exclusive.add(keysOf("a"), -1)
 			return exec("a b")(s)
 		}, nil, nil, "prepare(b); commitmulti(a); reply; apply(b); forget(a)"},
-		{"a read expires", script("", "a c?"), outcomes{"read(c)": {{Result: op.Result{Found: true, TS: 1, ExpireAt: 2}}}}, ErrContended,
+		{"a read expires", script("", "a c?"), outcomes{"read(c)": {{Found: true, TS: 1, ExpireAt: 2}}}, ErrContended,
 			"read(a); read(c); pending(a); reply; abort(a); undo(a); forget(a)"},
 		{"one chunk", disjoint(1), nil, nil, "part(a) part({b}); reply; ..."},
 		{"several chunks", disjoint(600), nil, nil, chunks + "commitrecord(a); ..."},
@@ -45,7 +45,7 @@ func TestFormsOfACommit(t *testing.T) {
 
 // The transaction writes the tombstone of an expired key that it overwrites, and conflicts with any other version.
 func TestTombstoneOfAnExpiredKey(t *testing.T) {
-	expired := op.Outcome{Result: op.Result{TS: 1, Rev: 1, ExpireAt: 2}}
+	expired := op.Outcome{TS: 1, Rev: 1, ExpireAt: 2}
 	then := func(res op.Result) outcomes { return outcomes{"read(a)": {expired, {Result: res}}} }
 	const deleted = "read(a); deleteexpired(a); read(a); "
 	play(t, []scenario{

@@ -120,7 +120,7 @@ func TestFirstFalseConditionDecidesInAnyPlacement(t *testing.T) {
 			key, lock := w.keys[i%4], w.keys[i/4]
 			ifHeld := &op.LockHeld{Name: []byte(lock), Token: 1}
 			assert := func(lock string) op.Op { return &op.LockHeld{Name: []byte(lock), Token: 1, Asserted: true} }
-			attach := &op.LeaseAttach{Member: op.Member{ID: op.LeaseID(i + 1), Name: op.Key([]byte(key))}}
+			attach := &op.LeaseAttach{ID: op.LeaseID(i + 1), Name: op.Key([]byte(key))}
 			got := []int{
 				failed([]op.ReadVersion{{Name: op.Key([]byte(key)), TS: 1}}, assert(lock), set(key, "v")),
 				failed(nil, ifHeld, attach, set(key, "v")),
@@ -146,7 +146,7 @@ func TestNoFactBetweenPrewriteAndResolution(t *testing.T) {
 			if step == "probe" {
 				go func() {
 					time.Sleep(100 * time.Millisecond) // The probe has met the intent.
-					w.must(&op.CommitMulti{Multi: op.Multi{Ops: []op.Op{set(w.keys[2], "v")}}, Txn: txn, Primary: primary,
+					w.must(&op.CommitMulti{Ops: []op.Op{set(w.keys[2], "v")}, Txn: txn, Primary: primary,
 						Deadline: txn.Add(60000), Names: prepared.Txn.Names})
 				}()
 			}

@@ -63,11 +63,11 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 		{"its timeout is too long", interactively(BeginOptions{Timeout: time.Hour}), nil, errTooLarge, "reply"},
 		{"its reads are unchanged", pessimistic, nil, nil, locked + "reply; pessimisticlock(d)"},
 		{"a newer version advances it", pessimistic, outcomes{"read(d)": newer}, nil, locked + "validate(a); reply; pessimisticlock(d)"},
-		{"so does a later expiry", pessimistic, outcomes{"read(d)": {{Result: op.Result{TS: 1, ExpireAt: 1 << 50}}}}, nil,
+		{"so does a later expiry", pessimistic, outcomes{"read(d)": {{TS: 1, ExpireAt: 1 << 50}}}, nil,
 			locked + "validate(a); reply; pessimisticlock(d)"},
 		{"unless a read has changed", pessimistic, outcomes{"read(d)": newer, "validate(a)": {conflicting}}, ErrConflict,
 			locked + "validate(a); reply; pessimisticlock(d)"},
-		{"or expired", pessimistic, outcomes{"read(d)": newer, "read(a)": {{Result: op.Result{Found: true, TS: 1, ExpireAt: 2}}}}, ErrConflict,
+		{"or expired", pessimistic, outcomes{"read(d)": newer, "read(a)": {{Found: true, TS: 1, ExpireAt: 2}}}, ErrConflict,
 			locked + "reply; pessimisticlock(d)"},
 		{"a lock is refused", pessimistic, outcomes{"pessimisticlock(a)": {conflicting}}, ErrConflict, "pessimisticlock(a); reply; pessimisticlock(a)"},
 		{"a lock fails", pessimistic, outcomes{"pessimisticlock(a)": {down}}, router.ErrClusterDown, "pessimisticlock(a); reply; pessimisticlock(a)"},
@@ -116,7 +116,7 @@ func TestCausesThatEndATransaction(t *testing.T) {
 func TestSourcesOfAStatus(t *testing.T) {
 	const start = op.Timestamp(1 << 20)
 	at := func(age time.Duration) []op.Outcome {
-		return []op.Outcome{{Result: op.Result{TS: start.Add(age.Milliseconds())}}}
+		return []op.Outcome{{TS: start.Add(age.Milliseconds())}}
 	}
 	status := func(remote *Status, remoteErr error, want op.TxnStatus) func(*scriptedRouter) error {
 		return func(s *scriptedRouter) error {
@@ -217,7 +217,7 @@ func TestWhatAPrewriteCarries(t *testing.T) {
 		{"the versions of steps", func(s *scriptedRouter) error {
 			err := members("[a] [a] [b]", "a", "a", "b? !fail")(s)
 			o := lastSent[*op.Prewrite](s)
-			if want := op.EncodePipelinedWrites([]op.PipelinedWrite{{Write: op.Write{Value: []byte("v")}}, {}}); !o.Pipelined || len(o.Writes[0].Value) < len(want) {
+			if want := op.EncodePipelinedWrites([]op.PipelinedWrite{{Value: []byte("v")}, {}}); !o.Pipelined || len(o.Writes[0].Value) < len(want) {
 				s.t.Errorf("the prewrite is %+v", o)
 			}
 			return err
@@ -377,7 +377,7 @@ func TestOwnAttachmentsInAPage(t *testing.T) {
 			attach(op.SpaceAttach, lease, "m").seen.Live = true
 			attach(op.SpaceAttach, []byte("other"), "d")
 			attach(op.SpaceHold, lease, "e")
-			s.Set(committest.Describe(o), op.Outcome{Result: op.Result{Done: done, Items: []op.Item{{Key: []byte("m")}}}})
+			s.Set(committest.Describe(o), op.Outcome{Done: done, Items: []op.Item{{Key: []byte("m")}}})
 			got := ""
 			for _, it := range t.Do(s.ctx, []op.Op{o})[0].Items {
 				got += string(it.Key)

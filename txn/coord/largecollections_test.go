@@ -74,7 +74,7 @@ func copyKey(ctx context.Context, tx coord.Doer, from, to string) error {
 	if err := firstError(src); err != nil {
 		return err
 	}
-	return firstError(tx.Do(ctx, []op.Op{&op.Restore{PutRaw: op.PutRaw{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}}}))
+	return firstError(tx.Do(ctx, []op.Op{&op.Restore{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}}))
 }
 
 // Once the sweep may delete the staged pages, the transaction must not commit their head.
@@ -91,7 +91,7 @@ func TestStagedCopyMustCommitInTime(t *testing.T) {
 			attempts++
 			src := tx.Do(t.Context(), []op.Op{&op.Dump{Key: large.Key}})[0]
 			r.late = attempts == 1
-			return firstError(tx.Do(t.Context(), []op.Op{&op.Restore{PutRaw: op.PutRaw{Key: []byte("copy"), Type: op.TypeHash, Value: src.Value}}}))
+			return firstError(tx.Do(t.Context(), []op.Op{&op.Restore{Key: []byte("copy"), Type: op.TypeHash, Value: src.Value}}))
 		})
 		got := clustertest.Do(t, n, wholeHash("copy"))[0].Value
 		if err != nil || attempts != 2 || !bytes.Equal(got, flatHash(large.Fields)) {

@@ -232,5 +232,5 @@ func (c *Coordinator) RunOversized(ctx context.Context, at op.Timestamp, o op.Op
 	case latest:
 		return op.Outcome{Err: fmt.Errorf("%w: the read took longer than history-retention-ms; read the key in parts", router.ErrTryAgain)}
 	}
-	return op.Outcome{Result: op.Result{Status: op.Collected}}
+	return op.Outcome{Status: op.Collected}
 }

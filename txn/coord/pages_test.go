@@ -86,7 +86,7 @@ func rename(ctx context.Context, c *coord.Coordinator, from, to string) error {
 		if err := firstError(src); err != nil {
 			return err
 		}
-		put := &op.Restore{PutRaw: op.PutRaw{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}}
+		put := &op.Restore{Key: []byte(to), Type: src[0].Key().Type, Value: src[0].Value}
 		return firstError(tx.Do(ctx, []op.Op{put, &op.Delete{Key: []byte(from)}}))
 	})
 	return err

@@ -82,7 +82,7 @@ func TestWatchOnASnapshot(t *testing.T) {
 	play(t, []scenario{
 		{"unchanged", watch(5, true), found, nil, "read(a); part(a); " + appliedA},
 		{"written", watch(4, true), found, errNotDone, "read(a); reply"},
-		{"expired", watch(5, true), outcomes{"read(a)": {{Result: op.Result{TS: 5, ExpireAt: 6}}}}, errNotDone, "read(a); reply"},
+		{"expired", watch(5, true), outcomes{"read(a)": {{TS: 5, ExpireAt: 6}}}, errNotDone, "read(a); reply"},
 	})
 }
 
@@ -110,7 +110,7 @@ func validatedBy(run func(*scriptedRouter) error, want string) func(*scriptedRou
 
 func TestProtectionOfReads(t *testing.T) {
 	const read, checked = "latest read(a) read(b); ", "pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"
-	tombstone, expired := op.Outcome{Result: op.Result{TS: 3, Rev: 2}}, op.Outcome{Result: op.Result{TS: 1, Rev: 1, ExpireAt: 2}}
+	tombstone, expired := op.Outcome{TS: 3, Rev: 2}, op.Outcome{TS: 1, Rev: 1, ExpireAt: 2}
 	play(t, []scenario{
 		{"the snapshot protects a write", validatedBy(script("", "a"), ""), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); part(a); " + appliedA},
 		{"and a new key", validatedBy(script("", "a"), ""), nil, nil, "read(a); part(a); " + appliedA},
@@ -143,7 +143,7 @@ func TestRepliesAfterUnvalidatedReads(t *testing.T) {
 	play(t, []scenario{
 		{"unchanged", reads, then(stored(5, "v")), nil, checked},
 		{"written", reads, then(stored(6, "v")), ErrContended, checked},
-		{"expired", reads, then(op.Outcome{Result: op.Result{TS: 5}}), ErrContended, checked},
+		{"expired", reads, then(op.Outcome{TS: 5}), ErrContended, checked},
 		{"collected", reads, outcomes{"read(a)": {usual, withStatus(op.Collected)}}, ErrContended, checked},
 		{"unavailable", reads, outcomes{"read(a)": {usual, down}}, router.ErrClusterDown, checked},
 		{"a true failure", fails, nil, errScript, checked},
@@ -181,7 +181,7 @@ func TestReloadOfAnEvictedValue(t *testing.T) {
 	play(t, []scenario{
 		{"the same", run, outcomes{"read(a)": {large}}, nil, "read(a); reply"},
 		{"another", run, outcomes{"read(a)": {large, stored(6, "v")}}, ErrContended, "read(a); reply"},
-		{"none", run, outcomes{"read(a)": {large, {Result: op.Result{TS: 5}}}}, ErrContended, "read(a); reply"},
+		{"none", run, outcomes{"read(a)": {large, {TS: 5}}}, ErrContended, "read(a); reply"},
 	})
 }
 
@@ -233,7 +233,7 @@ func TestChoiceBetweenOperationsAndSteps(t *testing.T) {
 		{"a conflict", run("", "a b d c", 4, true), outcomes{"part(a,d)": once, "part(b,c)": once}, nil, parts + read + parts + "..."},
 		{"contended reads", run("d", "a? b? d? c?", 4, false), nil, nil, "get(a) ..."},
 		{"an uncertain commit is not repeated", run("", "a b d c", 4, false),
-			outcomes{"part(a,d)": {{Result: op.Result{Done: true, Intent: &op.Intent{Txn: 3}}}}, "part(b,c)": {uncertain}, "abort(a)": {down}}, nil,
+			outcomes{"part(a,d)": {{Done: true, Intent: &op.Intent{Txn: 3}}}, "part(b,c)": {uncertain}, "abort(a)": {down}}, nil,
 			parts + "abort(a); reply"},
 		{"around a transaction", run("", "a b +d c", 4, true), nil, nil, read + parts + "..."},
 		{"before one that cannot be a step", run("", "a b d c -a", 4, false), nil, nil, parts + "..."},

@@ -169,7 +169,7 @@ func TestPipelineWaitsForABlockedCommand(t *testing.T) {
 	for _, length := range []int{2, 4} {
 		scriptedOn(t, []int{4}, func(w *world) {
 			blocked := w.keys[length-2]
-			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set(blocked, "5")}}, Txn: clustertest.Now(w.t, w.n), Primary: op.Key([]byte("p"))})
+			w.must(&op.Prepare{Ops: []op.Op{set(blocked, "5")}, Txn: clustertest.Now(w.t, w.n), Primary: op.Key([]byte("p"))})
 			done := make(chan []op.Outcome)
 			go func() { done <- pipelined(w.c, new(coord.Pipeline), increments(1, w.keys[:length]...)...) }()
 			time.Sleep(router.RecordDelay / 2)

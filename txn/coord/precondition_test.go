@@ -111,7 +111,7 @@ func TestStepsOnALease(t *testing.T) {
 		w.must(&op.LeaseGrant{ID: id, TTLMilli: 60000})
 		expect := func(what string, want int, after func(int)) {
 			w.t.Helper()
-			attach := func(key []byte) op.Op { return &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key(key)}} }
+			attach := func(key []byte) op.Op { return &op.LeaseAttach{ID: id, Name: op.Key(key)} }
 			if got := w.conditional(attach, after); got != want {
 				w.t.Errorf("%s: %d steps have committed, want %d", what, got, want)
 			}
@@ -173,7 +173,7 @@ func TestFencedCommitWaitsForNoIntent(t *testing.T) {
 			s := w.begin(w.c, o)
 			s.do(&op.LockHeld{Name: name, Token: token}, set(w.keys[0], "v"))
 			rival := clustertest.Now(w.t, w.n)
-			w.must(&op.Prepare{Multi: op.Multi{Ops: []op.Op{change}}, Txn: rival, Primary: op.Key(name)})
+			w.must(&op.Prepare{Ops: []op.Op{change}, Txn: rival, Primary: op.Key(name)})
 			began := time.Now()
 			if err := s.commit(); !errors.Is(err, want) || time.Since(began) > 100*time.Millisecond {
 				w.t.Errorf("beside a %T, the commit returned %v after %v", change, err, time.Since(began))
@@ -255,7 +255,7 @@ func TestTransactionsStayWithinTheLimitOfALease(t *testing.T) {
 		w.must(&op.LeaseGrant{ID: id, TTLMilli: 600000})
 		attach := func(prefix string, n int) (ops []op.Op) {
 			for i := range n {
-				ops = append(ops, &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key(fmt.Append(nil, prefix, i))}})
+				ops = append(ops, &op.LeaseAttach{ID: id, Name: op.Key(fmt.Append(nil, prefix, i))})
 			}
 			return ops
 		}

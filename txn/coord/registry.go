@@ -79,7 +79,7 @@ func (r *registry) lookup(start op.TxnID) outcome {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.open[start] != nil {
-		return outcome{Status: Status{State: op.TxnPending}}
+		return outcome{State: op.TxnPending}
 	}
 	return r.outcomes[start]
 }

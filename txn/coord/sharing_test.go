@@ -347,7 +347,7 @@ func TestUnresolvableIntentDoesNotStallOtherKeys(t *testing.T) {
 				const blocked = 6
 				key := func(client int) string { return fmt.Sprint("{c}", client) }
 				for i := range blocked {
-					w.c.Do(node, &op.Prepare{Multi: op.Multi{Ops: increments(1, key(i))}, Txn: clustertest.Now(w.t, w.c.Nodes[node]), Primary: op.Key([]byte("a"))})
+					w.c.Do(node, &op.Prepare{Ops: increments(1, key(i)), Txn: clustertest.Now(w.t, w.c.Nodes[node]), Primary: op.Key([]byte("a"))})
 				}
 				began := time.Now()
 				w.each(blocked+3, 1, func(i int) error {

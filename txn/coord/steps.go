@@ -71,7 +71,7 @@ func (c *Coordinator) commitSteps(ctx context.Context, steps []Step, events op.E
 		encoded = out.Reply
 	}
 	for _, reply := range decodeList(encoded) {
-		replies = append(replies, op.Outcome{Result: op.Result{Value: reply}})
+		replies = append(replies, op.Outcome{Value: reply})
 	}
 	c.stats.add(len(replies), x.crossed, x.shared)
 	return replies, metEvent, nil

@@ -302,8 +302,7 @@ func (w *world) verify() {
 // difference compares a read with the model. It skips a read that meets an intent.
 func (w *world) difference(r mvcc.Reader, name string, at op.Timestamp) string {
 	rec, live, err := mvcc.NewAt(r, at).Get(op.Key([]byte(name)))
-	var met *mvcc.IntentError
-	if errors.As(err, &met) {
+	if _, ok := errors.AsType[*mvcc.IntentError](err); ok {
 		return ""
 	}
 	want := w.before(name, at+1)

@@ -70,7 +70,7 @@ func TestPartIsAtomic(t *testing.T) {
 func noIntents(w mvcc.Writer) (op.Result, error) { return op.Result{Done: true}, w.CheckRoom(0) }
 
 func primaryPart(id op.TxnID) *participant.Part {
-	return &participant.Part{Part: op.Part{Anchors: []op.Name{home}, Deadline: 10}, Txn: id, Primary: home, Anchor: home, At: 10}
+	return &participant.Part{Anchors: []op.Name{home}, Deadline: 10, Txn: id, Primary: home, Anchor: home, At: 10}
 }
 
 func TestPartLimits(t *testing.T) {
@@ -123,7 +123,7 @@ func TestReadIntentsOfAPart(t *testing.T) {
 		done(t)(participant.Resolve(w, &op.Resolve{Txn: 1, Names: []op.Name{read}, Committed: true, At: 5}))
 		write := op.Write{Name: written, Type: op.TypeString, Value: []byte("v")}
 		if pipelined {
-			write = op.Write{Name: written, Value: op.EncodePipelinedWrites([]op.PipelinedWrite{{Write: op.Write{Type: op.TypeString, Value: []byte("v")}}})}
+			write = op.Write{Name: written, Value: op.EncodePipelinedWrites([]op.PipelinedWrite{{Type: op.TypeString, Value: []byte("v")}})}
 		}
 		o := &op.Prewrite{Txn: 6, Primary: written, Writes: []op.Write{write, op.ReadIntent(read), op.ReadIntent(absent)}, ReadIntents: 2,
 			Pipelined: pipelined, Part: &op.Part{Anchors: []op.Name{written}, Deadline: 20}}

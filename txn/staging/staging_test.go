@@ -18,7 +18,7 @@ type partitions struct {
 }
 
 func record(state op.TxnState) op.Outcome {
-	return op.Outcome{Result: op.Result{Found: true, Txn: &state}}
+	return op.Outcome{Found: true, Txn: &state}
 }
 
 func (p *partitions) Now(context.Context, int) (op.Timestamp, error) { return now, nil }

@@ -143,7 +143,7 @@ func watchCase(t *testing.T, name, args string, test func(*watchTest)) {
 				f.Apply(set)
 			}
 			prefixes, _ := parseInterspersed(set, strings.Fields("--json "+args))
-			in := &invocation{Context: cli.NewContext(nil, set, nil), program: program{out: io.Discard, log: &w.log}, ctx: t.Context(), args: prefixes}
+			in := &invocation{Context: cli.NewContext(nil, set, nil), out: io.Discard, log: &w.log, ctx: t.Context(), args: prefixes}
 			w.session = newSession(in, client.Options{Addrs: []string{"a"}, Dial: func(context.Context, string, string) (net.Conn, error) {
 				ours, theirs := net.Pipe()
 				go w.serve(t.Context(), theirs)

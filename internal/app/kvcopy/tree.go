@@ -50,7 +50,7 @@ func (t *tree) refresh(ctx context.Context, send func(context.Context, ...[]stri
 				return nil, remote.Malformed("KPREFIX")
 			}
 			if t.keys[key.Text] == nil {
-				t.add(&entry{Record: kvfile.Record{Key: key.Text}, cost: keyCost + len(key.Text)})
+				t.add(&entry{Key: key.Text, cost: keyCost + len(key.Text)})
 			}
 			listed[t.keys[key.Text]] = op.Timestamp(written.Int)
 		}

@@ -15,19 +15,19 @@ import (
 
 // sampleRecords is the content of testdata/format1.jsonl. That file is stored data: never change it.
 var sampleRecords = []Record{
-	{Key: "app/banner", Type: String, Element: Element{Value: "grün 😀 \"q\" \\ \x1b[1m\t\r\n\x7f\ufffd"}},
+	{Key: "app/banner", Type: String, Value: "grün 😀 \"q\" \\ \x1b[1m\t\r\n\x7f\ufffd"},
 	{Key: "app/db", Type: Hash, Element: Element{"host", "db1"}, ExpireAt: 3787009445678},
 	{Key: "app/db", Type: Hash, Element: Element{"\xfe", "\x00\xff"}, ExpireAt: 3787009445678},
 	{Key: "app/empty", Type: String},
-	{Key: "app/far", Type: String, Element: Element{Value: "x"}, ExpireAt: math.MaxInt64},
-	{Key: "app/queue", Type: List, Element: Element{Value: "b"}},
-	{Key: "app/queue", Type: List, Element: Element{Value: "a"}},
-	{Key: "app/queue", Type: List, Element: Element{Value: "b"}},
+	{Key: "app/far", Type: String, Value: "x", ExpireAt: math.MaxInt64},
+	{Key: "app/queue", Type: List, Value: "b"},
+	{Key: "app/queue", Type: List, Value: "a"},
+	{Key: "app/queue", Type: List, Value: "b"},
 	{Key: "app/ranks", Type: SortedSet, Element: Element{"low", "-inf"}},
 	{Key: "app/ranks", Type: SortedSet, Element: Element{"high", "0.1"}},
 	{Key: "app/tags", Type: Set},
-	{Key: "app/tags", Type: Set, Element: Element{Name: "\xff"}},
-	{Key: "app/\xff", Type: String, Element: Element{Value: "binary name"}},
+	{Key: "app/tags", Type: Set, Name: "\xff"},
+	{Key: "app/\xff", Type: String, Value: "binary name"},
 }
 
 const (
@@ -110,7 +110,7 @@ func TestSampleAsPeopleSaveIt(t *testing.T) {
 }
 
 func TestEtcdAndConsul(t *testing.T) {
-	want := []Record{{Key: "a", Type: String, Element: Element{Value: "\xff\x00"}}, {Key: "b", Type: String}}
+	want := []Record{{Key: "a", Type: String, Value: "\xff\x00"}, {Key: "b", Type: String}}
 	for _, content := range []string{etcdSample, "[" + etcdSample + "]"} {
 		if f, got := load(t, content); !slices.Equal(got, want) || f.Leased != (Tally{1, "c"}) {
 			t.Errorf("etcd: got %+v, and %v on a lease", got, f.Leased)
@@ -127,7 +127,7 @@ func TestEtcdAndConsul(t *testing.T) {
 }
 
 func TestFilesThatConsulImports(t *testing.T) {
-	want := []Record{{Key: "a", Type: String, Element: Element{Value: "1"}}, {Key: "b/", Type: String}}
+	want := []Record{{Key: "a", Type: String, Value: "1"}, {Key: "b/", Type: String}}
 	for content, sessions := range map[string]int{
 		`[{"key":"a","value":"MQ=="},{"key":"b/"}]`: 0,
 		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":"MQ==","CreateIndex":5,"ModifyIndex":6},{"Key":"b/","Flags":0,"Value":null},` +

@@ -243,7 +243,7 @@ func (g *Gate) catchUp(c *Client, name string) *user {
 
 func (g *Gate) enqueue(c *Client, name string) *waiter {
 	u := g.catchUp(c, name)
-	w := &waiter{rank: rank{used: c.used}, client: c, user: u, granted: make(chan struct{})}
+	w := &waiter{used: c.used, client: c, user: u, granted: make(chan struct{})}
 	u.waiting.add(w)
 	if !u.queued {
 		g.waiting.add(u)

@@ -94,7 +94,7 @@ func (p *Pager) Done() bool { return p.space == len(op.DataSpaces) }
 // AddPage adds the next page, which may be empty. It must not be called once Done is true.
 func (p *Pager) AddPage(ctx context.Context, to *archive.Encoder) error {
 	if p.next == nil {
-		p.next = &op.ExportVersions{Export: op.Export{Space: op.DataSpaces[p.space], From: p.From, To: p.To, Since: p.Since, MaxBytes: pageBytes}}
+		p.next = &op.ExportVersions{Space: op.DataSpaces[p.space], From: p.From, To: p.To, Since: p.Since, MaxBytes: pageBytes}
 	}
 	request := *p.next
 	o := op.Op(&request.Export)

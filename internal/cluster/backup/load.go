@@ -323,7 +323,7 @@ func (l *loader) flush(ctx context.Context) error {
 // maximum-size value with another under a long key exceeds what one log entry may write. Such a row
 // is the last of its batch, so the order is preserved.
 func (l *loader) deleteAndImport(ctx context.Context, o *op.Import) op.Outcome {
-	gone := &op.Import{Row: op.Row{Name: o.Name, Type: o.Type, Rev: o.Rev - 1, Deleted: true}}
+	gone := &op.Import{Name: o.Name, Type: o.Type, Rev: o.Rev - 1, Deleted: true}
 	out := l.n.Router().Do(ctx, []op.Op{gone, o})
 	if out[0].Err != nil {
 		return out[0]

@@ -70,5 +70,5 @@ func (l *loader) releaseOrphanedKeys(ctx context.Context) error {
 
 func (l *loader) release(id op.LeaseID, n op.Name) op.Op {
 	l.restored.Released++
-	return &op.LeaseRelease{Member: op.Member{ID: id, Name: n}, Cause: op.EndRevoke}
+	return &op.LeaseRelease{ID: id, Name: n, Cause: op.EndRevoke}
 }

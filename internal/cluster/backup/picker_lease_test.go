@@ -10,9 +10,9 @@ import (
 // A substitute for a lost value must not refer to a lease that the restored cluster lacks.
 func TestSubstituteKeepsTheLeaseOfTheRestoredTime(t *testing.T) {
 	name := op.Key([]byte("k"))
-	lost := op.RowVersion{Row: op.Row{Name: name, Lease: 1}, TS: 10, Lost: true}
+	lost := op.RowVersion{Name: name, Lease: 1, TS: 10, Lost: true}
 	p := newPicker(&archive.Header{}, 15)
-	p.pick(&op.RowVersion{Row: op.Row{Name: name, Lease: 2}, TS: 20})
+	p.pick(&op.RowVersion{Name: name, Lease: 2, TS: 20})
 	if row, _ := p.pick(&lost); row == nil || row.Lease != 1 {
 		t.Errorf("with a later value: %+v", row)
 	}

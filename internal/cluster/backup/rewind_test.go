@@ -79,7 +79,7 @@ func TestResetClockKeepsAttachments(t *testing.T) {
 			t.Fatal(err)
 		}
 		lease, key, lock := op.LeaseID(clustertest.Now(t, old)), []byte("k"), []byte("lock")
-		attach := func(n op.Name) op.Op { return &op.LeaseAttach{Member: op.Member{ID: lease, Name: n}} }
+		attach := func(n op.Name) op.Op { return &op.LeaseAttach{ID: lease, Name: n} }
 		do(t, old, &op.LeaseGrant{ID: lease, TTLMilli: 60_000}, attach(op.Key(key)), &op.Set{Key: key, Lease: lease})
 		const holds = 3
 		for i := range holds {

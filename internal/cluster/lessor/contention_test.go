@@ -36,12 +36,12 @@ func TestOnlyAMarkedLeaseOfItsHolderSavesTheWrite(t *testing.T) {
 	run(t, 1, 1, func(t *testing.T, w *world) {
 		w.idle.Store(true)
 		s, ctx, id := w.lessor(), t.Context(), w.grant(time.Hour, 0)
-		attach := &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("l"), []byte("me"))}, Waits: true}
+		attach := &op.LeaseAttach{ID: id, Name: op.Holder([]byte("l"), []byte("me")), Waits: true}
 		w.is("a new lease", false)(s.Announces(ctx, attach, nil))
 		w.Do(0, attach)
 		w.is("a marked lease", true)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id}))
 		w.is("another holder", false)(s.Announces(ctx, attach, &op.LeaseHeld{ID: id, Binding: 7}))
-		w.is("another lock", false)(s.Announces(ctx, &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("m"), []byte("me"))}}, nil))
+		w.is("another lock", false)(s.Announces(ctx, &op.LeaseAttach{ID: id, Name: op.Holder([]byte("m"), []byte("me"))}, nil))
 		w.is("another user", false)(s.Announces(ctx, &op.LeaseAttach{Member: attach.Member, Caller: op.Caller{User: []byte("other")}}, nil))
 		w.Do(0, &op.LeaseSeal{ID: id})
 		w.is("a sealed lease", false)(s.Announces(ctx, attach, nil))
@@ -64,7 +64,7 @@ func TestSliceReadsItsLeaseOnce(t *testing.T) {
 		router, id := &countingRouter{Router: w.Nodes[0].Router()}, w.grant(5*time.Second, 0)
 		s := lessor.New(router, w.coords[0], lessor.NewWaits(rpc.Peers{})) // It gets no announcements.
 		defer s.Close()
-		attach := &op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("l"), []byte("me"))}, Waits: true}
+		attach := &op.LeaseAttach{ID: id, Name: op.Holder([]byte("l"), []byte("me")), Waits: true}
 		w.Do(0, attach)
 		ended, stop := s.Watch(id)
 		defer stop()

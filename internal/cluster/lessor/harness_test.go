@@ -94,11 +94,11 @@ func (w *world) grant(ttl time.Duration, slackMilli int64) op.LeaseID {
 }
 
 func keyOps(id op.LeaseID, key string) []op.Op {
-	return []op.Op{&op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key([]byte(key))}}, &op.Set{Key: []byte(key), Lease: id}}
+	return []op.Op{&op.LeaseAttach{ID: id, Name: op.Key([]byte(key))}, &op.Set{Key: []byte(key), Lease: id}}
 }
 
 func lockOps(id op.LeaseID, name, owner string) []op.Op {
-	return []op.Op{&op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte(name), []byte(owner))}},
+	return []op.Op{&op.LeaseAttach{ID: id, Name: op.Holder([]byte(name), []byte(owner))},
 		&op.LockAcquire{Name: []byte(name), Owner: []byte(owner), Shared: true, Lease: id}}
 }
 

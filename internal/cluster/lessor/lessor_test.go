@@ -205,7 +205,7 @@ func TestLeaderFinishesAnAbandonedRevocation(t *testing.T) {
 		w.attachKeys(id, 20)
 		w.idle.Store(true)
 		w.Do(0, &op.LeaseSeal{ID: id})
-		w.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{&op.LeaseRelease{Member: op.Member{ID: id, Name: op.Key([]byte("k1"))}}}},
+		w.Do(0, &op.Prepare{Ops: []op.Op{&op.LeaseRelease{ID: id, Name: op.Key([]byte("k1"))}},
 			Txn: clustertest.Now(t, w.Nodes[0]), Primary: id.Name()})
 		if time.Sleep(time.Second); w.Do(0, &op.LeaseRenew{ID: id})[0].Done {
 			t.Error("a sealed lease was renewed")
@@ -310,7 +310,7 @@ func TestWaitersLearnOfTheEnd(t *testing.T) {
 			id := w.grant(time.Hour, 0)
 			ended, stop := w.lessors[(w.AwaitLeader(1)+1)%3].Load().Watch(id)
 			defer stop()
-			w.write([]op.Op{&op.LeaseAttach{Member: op.Member{ID: id, Name: op.Holder([]byte("l"), []byte("o"))}, Waits: true}})
+			w.write([]op.Op{&op.LeaseAttach{ID: id, Name: op.Holder([]byte("l"), []byte("o")), Waits: true}})
 			if time.Sleep(2 * time.Second); ended.Err() != nil {
 				t.Fatal("the wait ended before the lease")
 			}
@@ -342,7 +342,7 @@ func TestFencedWrite(t *testing.T) {
 		}
 		// An intent keeps the leader from expiring the hold on time.
 		txn := clustertest.Now(t, w.Nodes[0])
-		w.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{&op.LockInfo{Name: acquire.Name}}}, Txn: txn, Primary: op.Key([]byte("p"))})
+		w.Do(0, &op.Prepare{Ops: []op.Op{&op.LockInfo{Name: acquire.Name}}, Txn: txn, Primary: op.Key([]byte("p"))})
 		time.Sleep(1100 * time.Millisecond)
 		w.Do(0, &op.Resolve{Txn: txn, Names: []op.Name{op.Lock(acquire.Name)}})
 		if write(token, 20) {

@@ -76,7 +76,7 @@ func ReadPage(ctx context.Context, d coord.Doer, id op.LeaseID, after []byte, li
 	for batch := range slices.Chunk(items, readBatch) {
 		ops := make([]op.Op, len(batch))
 		for i := range batch {
-			ops[i] = &op.LeaseAttached{Member: op.Member{ID: id, Name: op.AttachedName(batch[i].Key)}}
+			ops[i] = &op.LeaseAttached{ID: id, Name: op.AttachedName(batch[i].Key)}
 		}
 		results, err := do(ctx, d, ops...)
 		if err != nil {

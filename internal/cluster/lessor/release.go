@@ -52,10 +52,10 @@ func (s *Service) sealBound(ctx context.Context, seal *op.LeaseSeal, binding op.
 			return op.Outcome{Err: err}
 		}
 		if !seal.Caller.MayUse(&state) {
-			return op.Outcome{Result: op.Result{Status: op.LeaseDenied}}
+			return op.Outcome{Status: op.LeaseDenied}
 		}
 		if state.Binding != binding && !state.Sealed {
-			return op.Outcome{Result: op.Result{Status: op.Mismatch}}
+			return op.Outcome{Status: op.Mismatch}
 		}
 		out := s.router.Do(ctx, []op.Op{&op.Multi{Ops: []op.Op{seal}, Watches: []op.ReadVersion{version}}})[0]
 		if out.Err != nil || out.Status != op.OK {
@@ -153,13 +153,13 @@ func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID, cause op.EndCau
 func releaseOps(id op.LeaseID, list *Page, leftover []op.Name, cause op.EndCause) []op.Op {
 	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Concat(list.Attached, leftover)
 	for _, n := range slices.Concat(list.Attached, list.Stale) {
-		ops = append(ops, &op.LeaseDetach{Member: op.Member{ID: id, Name: n}})
+		ops = append(ops, &op.LeaseDetach{ID: id, Name: n})
 	}
 	slices.SortFunc(release, func(a, b op.Name) int {
 		return cmp.Or(cmp.Compare(a.Space, b.Space), bytes.Compare(a.Key, b.Key))
 	})
 	for _, n := range release {
-		ops = append(ops, &op.LeaseRelease{Member: op.Member{ID: id, Name: n}, Cause: cause})
+		ops = append(ops, &op.LeaseRelease{ID: id, Name: n, Cause: cause})
 	}
 	return ops
 }

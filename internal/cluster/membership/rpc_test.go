@@ -11,7 +11,7 @@ import (
 // The expected bytes come from the encoders of the released build.
 func TestWireFormat(t *testing.T) {
 	rpctest.GoldenJSON(t,
-		joinRequest{Node: placement.Node{ID: "a", Name: "n", PeerAddr: "p:1", ClientAddr: "c:1", ClusterAddr: "k:1", Zone: "z", Status: placement.Active}},
+		joinRequest{ID: "a", Name: "n", PeerAddr: "p:1", ClientAddr: "c:1", ClusterAddr: "k:1", Zone: "z", Status: placement.Active},
 		`{"ID":"a","Name":"n","PeerAddr":"p:1","ClientAddr":"c:1","ClusterAddr":"k:1","Zone":"z","Status":1,"Relieve":0,"Departed":0}`)
 	rpctest.GoldenUnframed(t, joinResponse{1, 2}, "0102")
 	rpctest.GoldenUnframed(t, leadersRequest{}, "")

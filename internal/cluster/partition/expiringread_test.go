@@ -182,7 +182,7 @@ func TestTransactionCommitsDuringAnExpiringRead(t *testing.T) {
 			w.confirming = func() {
 				w.local = 0
 				id := w.expire()
-				w.write(&op.Prepare{Multi: op.Multi{Ops: setTo("flag", "new")}, Txn: id, Primary: op.Key([]byte("other"))})
+				w.write(&op.Prepare{Ops: setTo("flag", "new"), Txn: id, Primary: op.Key([]byte("other"))})
 				if got := w.get("session", "flag"); got[1].Status != op.Blocked {
 					t.Errorf("a read of the intent returns %+v", got[1])
 				}

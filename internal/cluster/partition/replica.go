@@ -128,7 +128,7 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	machine.UseCaches(cfg.Limits.Caches)
 	cfg.Host, cfg.Observer = cmp.Or[Host](cfg.Host, Nop{}), cmp.Or[Observer](cfg.Observer, Nop{})
-	r := &Replica{core: core{cfg: cfg, machine: machine}, configuring: make(contextMutex, 1)}
+	r := &Replica{cfg: cfg, machine: machine, configuring: make(contextMutex, 1)}
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
 	queue := proposal.NewQueue(cfg.Limits.Limits, r.proposer.offer)
 	confirm := func(ctx context.Context) error { return r.confirmLeadership(ctx, Confirmer{}) }

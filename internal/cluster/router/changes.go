@@ -44,7 +44,7 @@ func (r *Router) Changes(ctx context.Context, o *op.Changes) op.Outcome {
 	case o.Since > at:
 		return op.Outcome{Err: fmt.Errorf("%w: timestamp %d is in the future", ErrFuture, o.Since)}
 	case o.Since == 0:
-		return op.Outcome{Result: op.Result{Done: true, TS: at}}
+		return op.Outcome{Done: true, TS: at}
 	}
 	return r.ChangesUpTo(ctx, o, at)
 }
@@ -103,7 +103,7 @@ func (r *Router) readChanges(ctx context.Context, o *op.Changes, at op.Timestamp
 		return *g.failed
 	}
 	items := g.page.Take()
-	return op.Outcome{Result: op.Result{Done: true, Items: items, TS: g.page.UpTo, Found: g.page.UpTo < at}}
+	return op.Outcome{Done: true, Items: items, TS: g.page.UpTo, Found: g.page.UpTo < at}
 }
 
 // Covers reports whether a page of changes depends on a partition. Every page depends on the meta

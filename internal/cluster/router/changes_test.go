@@ -27,7 +27,7 @@ func TestAppliedChangesReturnsOnlyWholePages(t *testing.T) {
 		expect("one partition", "{a}", 10, 3)
 		expect("two partitions", "{", 10, 0)
 		expect("more changes than the limit", "{a}", 2, 0)
-		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("{a}0", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		clustertest.Do(t, n, &op.Prepare{Ops: []op.Op{clustertest.Set("{a}0", "new")}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		clustertest.Do(t, n, clustertest.Set("{a}1", "later"))
 		expect("behind an intent", "{a}", 10, 0)
 		clustertest.Do(t, n, clustertest.Get("{a}0")) // The read resolves the intent.

@@ -13,7 +13,7 @@ import (
 func TestSplitEndsARun(t *testing.T) {
 	clustertest.Run(t, 1, 1, func(t *testing.T, c *clustertest.Cluster) {
 		n := c.Nodes[0]
-		c.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("a", "0")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		c.Do(0, &op.Prepare{Ops: []op.Op{clustertest.Set("a", "0")}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		done := make(chan []op.Outcome, 1)
 		go func() {
 			done <- n.Router().DoFirstRun(t.Context(), []op.Op{clustertest.Set("a", "1"), clustertest.Set("b", "1"), clustertest.Set("a", "2")}, nil)

@@ -155,5 +155,5 @@ func (r *Router) deleteAll(ctx context.Context, keys []op.Item) op.Outcome {
 			return out
 		}
 	}
-	return op.Outcome{Result: op.Result{Done: true}}
+	return op.Outcome{Done: true}
 }

@@ -251,7 +251,7 @@ func TestCountOfADatabaseIsAtomic(t *testing.T) {
 			}
 		}()
 		for !written.Load() {
-			if n := c.Do(1, &op.CountDatabase{Count: op.Count{Space: op.SpaceKey}})[0].Int; n != 1 && n != 2 {
+			if n := c.Do(1, &op.CountDatabase{Space: op.SpaceKey})[0].Int; n != 1 && n != 2 {
 				t.Errorf("counted %d keys", n)
 			}
 		}

@@ -54,7 +54,7 @@ func TestCombinedScanWaitsForAnIntent(t *testing.T) {
 			}
 		}
 		expect("without an intent")
-		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("a", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		clustertest.Do(t, n, &op.Prepare{Ops: []op.Op{clustertest.Set("a", "new")}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		expect("with an intent")
 	})
 }

@@ -152,7 +152,7 @@ func TestSpans(t *testing.T) {
 		scans := []op.ScannedRange{{To: to}}
 		for i, o := range []op.Op{
 			&multi, &op.Multi{Ops: multi.Ops[:1], Watches: []op.ReadVersion{{Name: name}}},
-			&op.Prepare{Multi: multi}, &op.CommitMulti{Multi: multi, Primary: low}, &op.CommitMulti{Multi: op.Multi{Ops: multi.Ops[1:]}, Primary: low},
+			&op.Prepare{Multi: multi}, &op.CommitMulti{Multi: multi, Primary: low}, &op.CommitMulti{Ops: multi.Ops[1:], Primary: low},
 			&prewrite, &op.PrewriteSince{Prewrite: prewrite}, &op.Prewrite{Primary: name, AtPrimary: true, Writes: prewrite.Writes[:1]},
 			&validate, &op.ValidateReadsSince{ValidateReads: validate}, &op.ValidateReads{Scans: scans},
 			&op.Resolve{Names: []op.Name{low, name}}, &op.PessimisticLock{Names: []op.Name{low, name}}, &op.PessimisticLock{Scans: scans},
@@ -173,7 +173,7 @@ func TestRoutesOfScannedRanges(t *testing.T) {
 	routes := newRoutes(&placement.State{Ranges: twoRanges}, 1)
 	scans, low := []op.ScannedRange{{From: middle}}, op.Key([]byte(lowKey))
 	for i, o := range []op.Op{
-		&op.ValidateReads{Scans: scans}, &op.ValidateReadsSince{ValidateReads: op.ValidateReads{Scans: scans}}, &op.PessimisticLock{Scans: scans},
+		&op.ValidateReads{Scans: scans}, &op.ValidateReadsSince{Scans: scans}, &op.PessimisticLock{Scans: scans},
 	} {
 		if id := routes.Find(o); id != 2 {
 			t.Errorf("operation %d goes to partition %d, want 2", i, id)

@@ -19,7 +19,7 @@ import (
 func TestLocalReadWaitsForAnIntent(t *testing.T) {
 	clustertest.RunNode(t, 1, func(t *testing.T, n *node.Node) {
 		clustertest.Do(t, n, clustertest.Set("k", "old"))
-		clustertest.Do(t, n, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("k", "new")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
+		clustertest.Do(t, n, &op.Prepare{Ops: []op.Op{clustertest.Set("k", "new")}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("p"))})
 		if out := n.Router().Do(t.Context(), []op.Op{clustertest.Get("k")})[0]; string(out.Value) != "old" {
 			t.Errorf("behind an abandoned transaction, the read returned %+v", out)
 		}

@@ -174,7 +174,7 @@ func TestLegacyNamesDisturbNoScan(t *testing.T) {
 		}
 		c.Finalize()
 		c.Wait(func() error {
-			if n := c.Do(0, &op.CountDatabase{Count: op.Count{Space: op.SpaceKey}})[0].Int; n != keys {
+			if n := c.Do(0, &op.CountDatabase{Space: op.SpaceKey})[0].Int; n != keys {
 				return fmt.Errorf("counted %d keys, want %d", n, keys)
 			}
 			return nil

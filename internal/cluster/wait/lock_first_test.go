@@ -162,7 +162,7 @@ func TestFirstWriteWithoutALeaderTakesOneTimeout(t *testing.T) {
 func TestWaitOnALeaseMakesNoFirstWrite(t *testing.T) {
 	withFirstWrite(t, 0, grant, func(t *testing.T, l *scriptedLeader, _ *atomic.Int32) {
 		leased := &op.LockAcquire{Name: wanted.Name, Owner: wanted.Owner, Lease: 1}
-		if w := (&lockWait{Lock: Lock{Acquire: leased}, s: l.s}); w.beginsWithWrite() {
+		if w := (&lockWait{Acquire: leased, s: l.s}); w.beginsWithWrite() {
 			t.Error("a wait on a lease begins with a write")
 		}
 	})

@@ -102,7 +102,7 @@ func TestWaiterResolvesAnAbandonedIntent(t *testing.T) {
 		ask := func(owner string) *op.LockAcquire {
 			return &op.LockAcquire{Name: []byte("l"), Owner: []byte(owner), TTLMilli: 60_000}
 		}
-		c.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{ask("abandoned")}}, Txn: clustertest.Now(t, c.Nodes[0]), Primary: op.Key([]byte("p"))})
+		c.Do(0, &op.Prepare{Ops: []op.Op{ask("abandoned")}, Txn: clustertest.Now(t, c.Nodes[0]), Primary: op.Key([]byte("p"))})
 		ctx, cancel := context.WithTimeout(t.Context(), 2*router.RecordDelay)
 		defer cancel()
 		if out := c.Nodes[0].Waits().Wait(ctx, ask("waiter")); !out.Done || ctx.Err() != nil {
@@ -364,7 +364,7 @@ func TestFirstWriteJoinsTheQueueBehindAnIntent(t *testing.T) {
 		at := c.AwaitLeader(1)
 		l := newQueue(t, c, "l")
 		release := &op.LockRelease{Name: l.name, Owner: []byte("first")}
-		c.Do(at, &op.Prepare{Multi: op.Multi{Ops: []op.Op{release}}, Txn: clustertest.Now(t, c.Nodes[at]), Primary: op.Key([]byte("p"))})
+		c.Do(at, &op.Prepare{Ops: []op.Op{release}, Txn: clustertest.Now(t, c.Nodes[at]), Primary: op.Key([]byte("p"))})
 		c.Do((at+1)%3, clustertest.Set("k", "v")) // A wait begins with a write only after another one.
 		c.Nodes[(at+1)%3].Waits().WaitThen(t.Context(), l.ask("waiter"), func(op.Outcome) {})
 		time.Sleep(200 * time.Millisecond)

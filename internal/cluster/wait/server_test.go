@@ -56,7 +56,7 @@ func TestRepeatedPollTakesNoResults(t *testing.T) {
 	if results, err := s.handlePoll(t.Context(), req); err != nil || len(results) > 0 {
 		t.Errorf("the first poll returned %v, %v", results, err)
 	}
-	session.State.enqueue(&waiter{newWaiter: newWaiter{number: 1}}) // Without a replica, it finishes immediately.
+	session.State.enqueue(&waiter{number: 1}) // Without a replica, it finishes immediately.
 	if results, err := s.handlePoll(t.Context(), req); err != nil || len(results) > 0 || len(session.State.finished) != 1 {
 		t.Errorf("the repeated poll returned %v, %v and left %d results", results, err, len(session.State.finished))
 	}

@@ -30,7 +30,7 @@ func (p *probe) release(*Service, *op.Result)       { p.released++ }
 func newSession() *session { return &session{wake: func() {}, waiters: map[uint64]*waiter{}} }
 
 func (s *session) add(number uint64, p *probe) *probe {
-	s.enqueue(&waiter{newWaiter: newWaiter{number: number, timeout: time.Hour, framedCondition: framedCondition{p}}, replica: new(partition.Replica)})
+	s.enqueue(&waiter{number: number, timeout: time.Hour, framedCondition: framedCondition{p}, replica: new(partition.Replica)})
 	return p
 }
 

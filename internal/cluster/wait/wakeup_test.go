@@ -90,7 +90,7 @@ func TestWakeUpOfAnEndedCommandIsReleased(t *testing.T) {
 	p := &probe{}
 	w := &keyWait{state: ended, requests: []*request{{condition: p}}}
 	w.notify(0, op.Outcome{Err: errCancelled})
-	w.notify(0, op.Outcome{Result: op.Result{Done: true}})
+	w.notify(0, op.Outcome{Done: true})
 	if p.released != 1 || w.state != ended {
 		t.Errorf("there were %d releases, and the state is %d", p.released, w.state)
 	}
@@ -99,7 +99,7 @@ func TestWakeUpOfAnEndedCommandIsReleased(t *testing.T) {
 // A woken command passes over its first key only if that was empty, and the second had elements.
 func TestWasFirstFilled(t *testing.T) {
 	withScriptedLeader(t, func(t *testing.T, l *scriptedLeader) {
-		w := &keyWait{KeyCommand: KeyCommand{Keys: [][]byte{{1}, {2}}}, s: l.s, ctx: t.Context()}
+		w := &keyWait{Keys: [][]byte{{1}, {2}}, s: l.s, ctx: t.Context()}
 		for i, flags := range [][]byte{{keyAbsent, keyFilled}, {keyFilled, keyAbsent}, {keyFilled, keyFilled}, {keyReserved, keyFilled}, nil} {
 			l.flags = flags
 			if got := w.wasFirstFilled(wakeUp{key: 1, version: 7}); got != (i == 0) {

@@ -31,8 +31,8 @@ type handshaker struct {
 
 func (n *Network) handshaker() handshaker {
 	s := handshaker{
-		identity: identity{cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise},
-		mode:     n.mode, serves: n.handler.Load() != nil, random: rand.Reader,
+		cluster: n.cfg.ClusterID(), node: n.cfg.NodeID, addr: n.cfg.Advertise,
+		mode: n.mode, serves: n.handler.Load() != nil, random: rand.Reader,
 		clusterVersion: n.cfg.ClusterVersion, onClaim: n.cfg.OnClaim,
 	}
 	if n.mode == modeSecret {

@@ -159,7 +159,7 @@ func (r *Relay) activeQueue(node string) *queue {
 func (q *queue) startBatch(lost Loss) {
 	q.last++
 	lost.prefix = slices.Clone(lost.prefix)
-	q.batches = append(q.batches, &queuedBatch{batch: batch{stream: q.stream, number: q.last, lost: lost}, contents: lost})
+	q.batches = append(q.batches, &queuedBatch{stream: q.stream, number: q.last, lost: lost, contents: lost})
 }
 
 func (q *queue) add(m *Message) {

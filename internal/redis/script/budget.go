@@ -44,8 +44,8 @@ const (
 // start begins the budget of a run.
 func (m *budget) start(ctx context.Context, e *Engine, state *lua.State) {
 	*m = budget{
-		memoryBudget: memoryBudget{engine: e, state: state},
-		ctx:          ctx, kills: e.kills.Load(), left: checkSteps, intervalStart: e.now(),
+		engine: e, state: state,
+		ctx: ctx, kills: e.kills.Load(), left: checkSteps, intervalStart: e.now(),
 	}
 }
 

@@ -19,7 +19,7 @@ type recordingView struct {
 }
 
 func recording(v *memView) *recordingView {
-	return &recordingView{txView: txView{memView: v}, prefetched: map[string]bool{}}
+	return &recordingView{memView: v, prefetched: map[string]bool{}}
 }
 
 func (v *recordingView) Prefetch(pages iter.Seq[op.Name]) error {

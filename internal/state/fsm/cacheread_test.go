@@ -16,7 +16,7 @@ func TestCachedReadDuringResolutionOfAPipeline(t *testing.T) {
 	n, id, commit := op.Key([]byte("k")), r.now+1, r.now+10
 	var writes []op.PipelinedWrite
 	for i, value := range []string{"1", "2", "3"} {
-		writes = append(writes, op.PipelinedWrite{Write: op.Write{Type: op.TypeString, Value: []byte(value)}, Behind: uint32(2 - i)})
+		writes = append(writes, op.PipelinedWrite{Type: op.TypeString, Value: []byte(value), Behind: uint32(2 - i)})
 	}
 	read := func() (served int) {
 		get := []op.Op{&op.Get{Key: n.Key}}

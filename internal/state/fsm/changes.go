@@ -78,7 +78,7 @@ func (l *lister) stop(n op.Name) bool {
 
 func (l *lister) result() (op.Result, error) {
 	versions := l.page.Take()
-	c := changeItems{flattener: flattener{r: l.r, at: l.at, safe: l.safe}, o: l.o}
+	c := changeItems{r: l.r, at: l.at, safe: l.safe, o: l.o}
 	upTo, err := c.fill(versions, l.page.UpTo)
 	if err != nil {
 		return op.Result{}, err

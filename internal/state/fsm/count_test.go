@@ -10,7 +10,7 @@ import (
 
 func (r *replica) countOp(db op.DB, allowExpired bool) *op.CountDatabase {
 	s := r.State()
-	return &op.CountDatabase{Count: op.Count{Space: op.SpaceKey, From: s.From, To: s.To}, DB: db, AllowExpired: allowExpired}
+	return &op.CountDatabase{Space: op.SpaceKey, From: s.From, To: s.To, DB: db, AllowExpired: allowExpired}
 }
 
 // compareCounts checks the counts at some timestamps against a scan.

@@ -18,7 +18,7 @@ func withOneOfEach(t *testing.T) *replica {
 	r.rules = op.Newest
 	name := []byte("a")
 	r.do(RequestBatch{set("a", "1"), set("gone", "1"), &op.Delete{Key: []byte("gone")}})
-	r.one(&op.Import{Row: op.Row{Name: op.Name{Space: op.SpaceSeq, Key: name}, Type: op.TypeString, Value: []byte("7"), Rev: 1}})
+	r.one(&op.Import{Name: op.Name{Space: op.SpaceSeq, Key: name}, Type: op.TypeString, Value: []byte("7"), Rev: 1})
 	r.one(&op.LockAcquire{Name: name, Owner: name, TTLMilli: 1000})
 	return r
 }
@@ -77,7 +77,7 @@ func TestCopiesCompareCounts(t *testing.T) {
 		},
 		"full backup": func(_ *testing.T, r *replica) error { return r.export(&op.Export{Space: op.SpaceKey}) },
 		"incremental backup": func(_ *testing.T, r *replica) error {
-			return r.export(&op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: r.now}})
+			return r.export(&op.ExportVersions{Space: op.SpaceKey, Since: r.now})
 		},
 	}
 	for _, c := range countedSpaces {

@@ -98,7 +98,7 @@ func TestTransactionKeepsAnEarlyEntry(t *testing.T) {
 	for _, committed := range []bool{false, true} {
 		r := renewedReplica(t, op.V3)
 		id, k := r.now, op.Key([]byte("k"))
-		expect(t, r.do(RequestBatch{&op.Prepare{Multi: op.Multi{Ops: []op.Op{setUntil("k", 1200)}}, Txn: id, Primary: op.Key([]byte("p"))}}), op.OK)
+		expect(t, r.do(RequestBatch{&op.Prepare{Ops: []op.Op{setUntil("k", 1200)}, Txn: id, Primary: op.Key([]byte("p"))}}), op.OK)
 		r.expectExpiryEntries(1000)
 		r.one(&op.Resolve{Txn: id, Names: []op.Name{k}, Committed: committed, At: r.now + 1})
 		r.expectExpiryEntries(1000)

@@ -27,7 +27,7 @@ func TestResultsThatAreFacts(t *testing.T) {
 	assertion := &op.LockHeld{Name: testLock, Token: token, Asserted: true}
 	for _, o := range []op.Op{
 		acquire, (*op.LockRenew)(acquire), &op.LockExtend{Name: testLock, Owner: ownerName(0), TTLMilli: 100}, assertion,
-		&op.LeaseAttach{Member: op.Member{ID: lease, Name: op.Key(testLock)}}, &op.LeaseHeld{ID: lease},
+		&op.LeaseAttach{ID: lease, Name: op.Key(testLock)}, &op.LeaseHeld{ID: lease},
 	} {
 		alone := r.one(o)
 		expectEqual(t, o, alone.TS, r.now)
@@ -40,7 +40,7 @@ func TestResultsThatAreFacts(t *testing.T) {
 	expectEqual(t, "the remaining time", left.TTLMilli(), 60)
 	expectEqual(t, "a false precondition", r.one(&op.LeaseHeld{ID: lease, Binding: 1}).TS, 0)
 
-	prepared := r.one(&op.Prepare{Multi: op.Multi{Ops: []op.Op{acquire}}, Txn: r.now, Primary: op.Lock(testLock)})
+	prepared := r.one(&op.Prepare{Ops: []op.Op{acquire}, Txn: r.now, Primary: op.Lock(testLock)})
 	expectEqual(t, "a prepared grant", [2]bool{prepared.Sub[0].Done, prepared.Sub[0].TS == 0}, [2]bool{true, true})
 	expectEqual(t, "an assertion behind an intent", r.one(assertion).Status, op.Blocked)
 	passing := r.one(&op.LockHeld{Name: testLock, Token: token, Asserted: true, Owner: ownerName(0)})
@@ -86,7 +86,7 @@ func TestUnannouncedChangeIsCaught(t *testing.T) {
 	}{
 		{unlock, "the hold of"},
 		{&op.Multi{Ops: []op.Op{unlock}}, "the hold of"},
-		{&op.Prepare{Multi: op.Multi{Ops: []op.Op{unlock}}, Txn: 5, Primary: op.Lock(testLock)}, "the hold of"},
+		{&op.Prepare{Ops: []op.Op{unlock}, Txn: 5, Primary: op.Lock(testLock)}, "the hold of"},
 		{&op.LockExtend{Name: testLock, Owner: me, TTLMilli: 1}, "the hold of"},
 		{&op.LockBreak{Name: testLock, AnyOwner: true}, "of lock|the hold of"},
 		{&op.LeaseSeal{ID: lease}, "lease 7"},
@@ -123,7 +123,7 @@ func TestAssertionReadsLargeRecords(t *testing.T) {
 		for i := 1; i < holders-3; i++ {
 			r.one(release(string(owner(i))))
 		}
-		got := r.applyUnannounced(&op.Prepare{Multi: op.Multi{Ops: []op.Op{release(string(owner(0)))}}, Txn: 5, Primary: op.Lock(testLock)})
+		got := r.applyUnannounced(&op.Prepare{Ops: []op.Op{release(string(owner(0)))}, Txn: 5, Primary: op.Lock(testLock)})
 		if !strings.Contains(got, "the hold of") {
 			t.Errorf("with %d holders, the assertion reports %.100q", holders, got)
 		}

@@ -94,7 +94,7 @@ func TestFiledVersionsReadTheSame(t *testing.T) {
 		at := from + op.Timestamp(rnd.Uint64N(uint64(plain.now-from+1)))
 		for _, o := range []op.Op{
 			&op.Get{Key: key()}, &op.Changes{Space: op.SpaceKey, Since: from, Limit: 99},
-			&op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: from, MaxBytes: 1 << 20}},
+			&op.ExportVersions{Space: op.SpaceKey, Since: from, MaxBytes: 1 << 20},
 		} {
 			got, want := filed.readAt(at, o), plain.readAt(at, o)
 			if _, isGet := o.(*op.Get); isGet && !want.Found { // A tombstone may be collected or not.

@@ -68,7 +68,7 @@ func (r *replica) expectKeys(at op.Timestamp, want int) {
 	}
 	got := []int{
 		found,
-		int(r.readAsOf(at, &op.CountDatabase{Count: op.Count{Space: op.SpaceKey, From: s.From, To: s.To}}).Int),
+		int(r.readAsOf(at, &op.CountDatabase{Space: op.SpaceKey, From: s.From, To: s.To}).Int),
 		len(r.readAsOf(at, &op.Scan{Space: op.SpaceKey, From: s.From, To: s.To, Limit: 100}).Items),
 		len(r.readAsOf(at, &op.Scan{Space: op.SpaceKey, From: s.From, To: s.To, Limit: 100, ByName: true}).Items),
 	}
@@ -247,7 +247,7 @@ func TestBackupDuringAFlush(t *testing.T) {
 		t.Errorf("Export: rows by deletion: %v, %v", deleted, err)
 	}
 	clear(deleted)
-	versions := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: since}}
+	versions := &op.ExportVersions{Space: op.SpaceKey, Since: since}
 	for more := true; more && err == nil; { // one version per page
 		more = false
 		err = view.ExportVersions(versions, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {
@@ -278,7 +278,7 @@ func TestBackupKeepsTheTimeOfAFinishedFlush(t *testing.T) {
 	never := func(op.Name) bool { return false }
 	for _, paged := range []bool{false, true} {
 		got := map[string][]op.Timestamp{}
-		o := &op.ExportVersions{Export: op.Export{Space: op.SpaceKey, Since: since}}
+		o := &op.ExportVersions{Space: op.SpaceKey, Since: since}
 		for more := true; more; {
 			more = false
 			err := view.ExportVersions(o, never, func(n op.Name, rec mvcc.Record, _ bool) (bool, error) {

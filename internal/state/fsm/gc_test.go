@@ -120,7 +120,7 @@ func TestTransactionBelowTheSafePoint(t *testing.T) {
 		write := &op.Prewrite{Txn: start, Primary: n, AtPrimary: true, Deadline: op.MaxTimestamp, Writes: []op.Write{{Name: n, Type: 1}}}
 		return []op.Status{r.one(write).Status, r.read(&op.ValidateReads{Txn: start, Reads: seen, At: r.now}).Status,
 			r.read(&op.ValidateReads{Txn: start, Scans: []op.ScannedRange{{Space: op.SpaceKey}}, At: r.now}).Status,
-			r.read(&op.ValidateReadsSince{Snapshot: start, ValidateReads: op.ValidateReads{Txn: start - 1, Scans: []op.ScannedRange{{Space: op.SpaceKey}}, At: r.now}}).Status}
+			r.read(&op.ValidateReadsSince{Snapshot: start, Txn: start - 1, Scans: []op.ScannedRange{{Space: op.SpaceKey}}, At: r.now}).Status}
 	}
 	for _, s := range ask(start) {
 		if s != op.Conflict {

@@ -47,7 +47,7 @@ func TestCheckOfAHoldBehindAnIntent(t *testing.T) {
 				}
 				primary := op.Lock(testLock)
 				part := &op.Part{Anchors: []op.Name{primary}, Deadline: r.now.Add(1000)}
-				expectEqual(t, "prepared", r.one(&op.Prepare{Multi: op.Multi{Ops: test.ops}, Txn: r.now, Primary: primary, Part: part}).Done, true)
+				expectEqual(t, "prepared", r.one(&op.Prepare{Ops: test.ops, Txn: r.now, Primary: primary, Part: part}).Done, true)
 				r.elapse(test.elapsed)
 				expectEqual(t, "the status without the owner", r.one(check).Status, op.Blocked)
 				check.Owner = me

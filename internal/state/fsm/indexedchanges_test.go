@@ -225,7 +225,7 @@ func TestRevisionsAreSearched(t *testing.T) {
 			t.Fatalf("revision %d: %+v", rev, res)
 		}
 	}
-	page := &op.HistoryBefore{History: op.History{Key: []byte("k"), Limit: 167}, Before: revisions + 1}
+	page := &op.HistoryBefore{Key: []byte("k"), Limit: 167, Before: revisions + 1}
 	for items := r.read(page).Items; len(items) > 0; items = r.read(page).Items {
 		for _, it := range items {
 			if page.Before--; it.Rev != page.Before || it.TS != newest[it.Rev] {

@@ -97,7 +97,7 @@ func TestCountExpiriesOfSeveralPartitions(t *testing.T) {
 	left.do(RequestBatch{setUntil("{b}", 1000), setUntil("{b}x", 3000)})
 	right.do(RequestBatch{setUntil("{a}", 1000), setUntil("{a}x", 3000)})
 	notAKey := op.Name{Space: op.SpaceIdem, Key: []byte("b"), Sub: []byte("s")}
-	left.one(&op.Import{Row: op.Row{Name: notAKey, Type: op.TypeString, Rev: 1, ExpireAt: 5000}})
+	left.one(&op.Import{Name: notAKey, Type: op.TypeString, Rev: 1, ExpireAt: 5000})
 	for i := range 3 * keysPerLookup {
 		left.one(set(fmt.Sprint("{b}", i), ""))
 		right.one(set(fmt.Sprint("{a}", i), ""))

@@ -22,7 +22,7 @@ func (s *State) tick(term uint64, served int64) {
 
 // grant returns a function that reports the age of a lease that starts now, in any later state.
 func (s *State) grant(name string) func(*State) int64 {
-	h := locks.Hold{Hold: op.Hold{TTLMilli: 1 << 40}, Started: s.Leases.stamp([]byte(name), 0)}
+	h := locks.Hold{TTLMilli: 1 << 40, Started: s.Leases.stamp([]byte(name), 0)}
 	return func(s *State) int64 { return h.TTLMilli - s.Leases.Remaining([]byte(name), &h) }
 }
 
@@ -99,7 +99,7 @@ func TestLeaseClockRemaining(t *testing.T) {
 	clock := LeaseClock{segments: []leaseSegment{{now: 1000, origin: 900}}}
 	// A start of 0 is that of a lease from cluster version 1.
 	for started, want := range map[int64]int64{0: 400, 1001: 500, 1000: 500, 501: 1, 500: 0, 1: 0} {
-		hold := clock.Remaining(nil, &locks.Hold{Hold: op.Hold{TTLMilli: 500}, Started: started})
+		hold := clock.Remaining(nil, &locks.Hold{TTLMilli: 500, Started: started})
 		lease := clock.RemainingOf(nil, &op.LeaseState{TTLMilli: 300, SlackMilli: 200, Started: started})
 		if hold != want || lease != want {
 			t.Errorf("started at %d: a hold has %d ms left and a lease %d, want %d", started, hold, lease, want)
@@ -110,7 +110,7 @@ func TestLeaseClockRemaining(t *testing.T) {
 // A lease that began before the clock did has lost no time.
 func TestLeaseClockStarts(t *testing.T) {
 	var clock LeaseClock
-	ts, h := op.Timestamp(1<<40), &locks.Hold{Hold: op.Hold{TTLMilli: 500}}
+	ts, h := op.Timestamp(1<<40), &locks.Hold{TTLMilli: 500}
 	if got := clock.Remaining(nil, h); got != 500 {
 		t.Errorf("%d ms left without a clock, want 500", got)
 	}

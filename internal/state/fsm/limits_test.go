@@ -232,7 +232,7 @@ func TestEveryIntentCanBeResolved(t *testing.T) {
 		n := op.Key(big[:bytes])
 		for _, o := range []op.Op{
 			&op.Prewrite{Txn: 2000, Primary: n, Writes: []op.Write{{Name: n, Type: 1, Value: big}}},
-			&op.Prepare{Txn: 2000, Primary: n, Multi: op.Multi{Ops: []op.Op{&op.Set{Key: n.Key, Value: big}}}},
+			&op.Prepare{Txn: 2000, Primary: n, Ops: []op.Op{&op.Set{Key: n.Key, Value: big}}},
 		} {
 			r := newReplica(t, op.Position{}, op.Position{})
 			r.one(&op.Set{Key: n.Key, Value: big})
@@ -326,7 +326,7 @@ func TestPreparedLargeValues(t *testing.T) {
 			r.one(&op.Set{Key: []byte(key), Value: big})
 		}
 		txn := r.now
-		res := r.one(&op.Prepare{Txn: txn, Primary: op.Key([]byte("home")), Multi: op.Multi{Ops: ops}})
+		res := r.one(&op.Prepare{Txn: txn, Primary: op.Key([]byte("home")), Ops: ops})
 		if !res.Done || len(res.Txn.Names) != len(ops) {
 			t.Fatalf("%T: status %d", ops[0], res.Status)
 		}

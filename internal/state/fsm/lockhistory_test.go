@@ -153,7 +153,7 @@ func TestLockHistoryOfAnUnreadableVersion(t *testing.T) {
 	// The head of a shared lock whose list has a million holders. Their records are never read.
 	crowded := codec.AppendUint([]byte{2, 1, 0, 0}, 1e6, 1, 0, 0)
 	for want, grant := range map[op.Status]op.Op{
-		op.TooLarge: &op.Import{Row: op.Row{Name: op.Lock(testLock), Type: op.TypeString, Value: crowded, Rev: 1}},
+		op.TooLarge: &op.Import{Name: op.Lock(testLock), Type: op.TypeString, Value: crowded, Rev: 1},
 		// Version 1 does not retain a large state.
 		op.Collected: &op.LockAcquire{Name: testLock, Owner: make([]byte, 5000), TTLMilli: 100},
 	} {

@@ -124,10 +124,10 @@ func TestLeaseRecordStarts(t *testing.T) {
 			left int64 // 11 ms later
 		}{
 			{&op.LeaseGrant{ID: id, TTLMilli: 100, SlackMilli: 20}, 110},
-			{&op.LeaseAttach{Member: op.Member{ID: id, Name: op.Key(testLock)}, Waits: true}, 99},
+			{&op.LeaseAttach{ID: id, Name: op.Key(testLock), Waits: true}, 99},
 			{&op.LeaseRenew{ID: id}, 110},
 			{&op.LeaseRenew{ID: id, TTLMilli: 300}, 310},
-			{&op.Import{Row: op.Row{Name: id.Name(), Type: op.TypeString, Value: imported, Rev: 9}}, 490},
+			{&op.Import{Name: id.Name(), Type: op.TypeString, Value: imported, Rev: 9}, 490},
 		} {
 			expect(t, r.do(RequestBatch{step.o}), op.OK)
 			r.elapse(11)

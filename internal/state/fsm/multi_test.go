@@ -169,7 +169,7 @@ func TestCommitMulti(t *testing.T) {
 		{"after the deadline", func(o *op.CommitMulti) { o.Deadline-- }, op.Aborted, false},
 		{"at the deadline", func(*op.CommitMulti) {}, op.OK, true},
 	} {
-		o := &op.CommitMulti{Multi: op.Multi{Ops: []op.Op{set("b", "1"), incr("b")}}, Txn: r.now, Primary: op.Key([]byte("b"))}
+		o := &op.CommitMulti{Ops: []op.Op{set("b", "1"), incr("b")}, Txn: r.now, Primary: op.Key([]byte("b"))}
 		o.Deadline = r.now + op.Timestamp(op.Timestamps(o))
 		c.change(o)
 		res := r.one(o)
@@ -199,7 +199,7 @@ func TestPreparedPipeline(t *testing.T) {
 	r.one(set("b", "0"))
 	id, first := r.now, r.now+1
 	ops := []op.Op{incr("b"), incr("b"), &op.Pipeline{Name: b, Behind: []uint32{1, 0}}}
-	res := r.one(&op.Prepare{Multi: op.Multi{Ops: ops}, Txn: id, Primary: b, Part: &op.Part{Anchors: []op.Name{b}, Deadline: id + 9}})
+	res := r.one(&op.Prepare{Ops: ops, Txn: id, Primary: b, Part: &op.Part{Anchors: []op.Name{b}, Deadline: id + 9}})
 	if !res.Done || res.Sub[2].TS != first || res.Txn.At != r.now {
 		t.Fatalf("the commands from %d to %d returned %+v", first, r.now, res)
 	}

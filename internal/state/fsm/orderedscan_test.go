@@ -208,8 +208,7 @@ func (h *listHistory) same(r mvcc.Reader, m *Machine, o *op.Scan, at op.Timestam
 	want, err := scanSlots(mvcc.NewAt(r, at), o)
 	for i, from := range []mvcc.Reader{r, timestampReader{r, m.cache, at}} {
 		got, gotErr := scanList(mvcc.NewAt(from, at), o, func(n op.Name) bool { return InRange(n.Key, o.From, o.To) })
-		var intent *mvcc.IntentError
-		if errors.As(err, &intent) { // the slot scan also visits keys after the page
+		if intent, ok := errors.AsType[*mvcc.IntentError](err); ok { // the slot scan also visits keys after the page
 			h.blocked++
 			if gotErr != nil && !errors.As(gotErr, &intent) {
 				h.t.Fatalf("%+v at %d: %v", o, at, gotErr)

@@ -221,6 +221,6 @@ func TestRangeChangeGained(t *testing.T) {
 func TestFindIntentsOfALock(t *testing.T) {
 	r := replicaAt(t, op.V3)
 	id, grant := r.now, &op.LockAcquire{Name: testLock, Owner: ownerName(0), TTLMilli: 100}
-	r.one(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set("a", ""), grant}}, Txn: id, Primary: op.Lock(testLock)})
+	r.one(&op.Prepare{Ops: []op.Op{set("a", ""), grant}, Txn: id, Primary: op.Lock(testLock)})
 	expectEqual(t, "intents", len(r.read(&op.FindIntents{Txn: id}).Txn.Names), 2)
 }

@@ -68,7 +68,7 @@ func (h *listHistory) rangeReads(s State, since op.Timestamp) []op.Op {
 	byName.ByName, byName.Start = true, db.Qualify(h.name()[:h.r.IntN(3)])
 	return []op.Op{
 		&bySlot, &byName,
-		&op.CountDatabase{Count: op.Count{Space: op.SpaceKey, From: s.From, To: s.To}, DB: db},
+		&op.CountDatabase{Space: op.SpaceKey, From: s.From, To: s.To, DB: db},
 		&op.ValidateReads{Txn: since, At: h.now, Scans: []op.ScannedRange{*byName.Range()}},
 		&op.Changes{Space: op.SpaceKey, From: s.From, To: s.To, Prefix: prefix, Since: since, Limit: 1000, Meta: true},
 	}

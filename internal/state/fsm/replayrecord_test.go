@@ -310,7 +310,7 @@ func (r *logRecorder) scriptLocksAndLeases() {
 	held, id := &op.LockHeld{Name: name, Token: token}, r.clock
 	extend := &op.LockExtend{Name: name, Owner: owner, TTLMilli: 50}
 	breakOther := &op.LockBreak{Name: name, Owner: []byte("owner")}
-	r.script(held, &op.Prepare{Multi: op.Multi{Ops: []op.Op{breakOther}}, Txn: id, Primary: op.Lock(name)}, held)
+	r.script(held, &op.Prepare{Ops: []op.Op{breakOther}, Txn: id, Primary: op.Lock(name)}, held)
 	r.script(r.resolutions()...)
 	for range 4 {
 		r.script(held)
@@ -326,7 +326,7 @@ func (r *logRecorder) scriptLocksAndLeases() {
 	r.script(&op.LeaseGrant{ID: lease, TTLMilli: 50}, &op.LeaseHeld{ID: lease}, &op.LeaseGet{ID: lease, Caller: op.Caller{User: name}},
 		&op.Multi{Ops: []op.Op{&op.LeaseAttach{Member: key}, &op.Set{Key: name, Lease: lease}}},
 		&op.Multi{Ops: []op.Op{&op.LeaseAttach{Member: hold, Waits: true}, acquire}}, (*op.LockRenew)(acquire),
-		&op.LeaseAttach{Member: op.Member{ID: lease, Name: op.Key(owner)}, Ahead: op.LeaseNamesMax})
+		&op.LeaseAttach{ID: lease, Name: op.Key(owner), Ahead: op.LeaseNamesMax})
 	r.script(&op.Multi{Ops: []op.Op{&op.Guard{At: name, Since: 1, Cells: []op.Cell{2}}, &op.LeaseHeld{ID: lease}}})
 	r.script(&op.LeaseRenew{ID: lease, Rebind: true}, &op.LeaseHeld{ID: lease}, &op.LeaseAttached{Member: key}, &op.LeaseNames{ID: lease, Limit: 9})
 	r.script(&op.LeaseSeal{ID: lease}, &op.LeaseAttach{Member: key},
@@ -349,7 +349,7 @@ func (r *logRecorder) scriptCollections() {
 	r.script(&op.HashSet{Key: hash, Fields: fields, MaxBytes: 1 << 20}, &op.ListPush{Key: list, Elements: elements},
 		&op.SetAdd{Key: members, Members: elements}, &op.SortedAdd{Key: ranked, Members: scored}, &op.Dump{Key: list, MaxBytes: 1})
 	dump := r.script(&op.Dump{Key: list, MaxBytes: 1 << 20})
-	r.script(&op.Restore{PutRaw: op.PutRaw{Key: r.scriptedKey("copy"), Type: op.TypeList, Value: dump.Value}})
+	r.script(&op.Restore{Key: r.scriptedKey("copy"), Type: op.TypeList, Value: dump.Value})
 	r.script(&op.ListInsert{Key: list, Pivot: elements[40], Element: list}, &op.ListSet{Key: list, Index: -30, Element: list},
 		&op.ListFind{Key: list, Element: list, Rank: -1}, &op.ListRemove{Key: list, Element: list}, &op.ListTrim{Key: list, Start: 30, Stop: -30})
 	r.script(&op.HashDelete{Key: hash, Fields: elements[5:]}, &op.SetPop{Key: members, Count: 60, Seed: 1},
@@ -375,8 +375,8 @@ func (r *logRecorder) scriptStreams() {
 func (r *logRecorder) scriptNumbers() {
 	key := r.scriptedKey("number")
 	incr := &op.Incr{Key: key, Delta: math.MaxInt64}
-	r.script(incr, incr, &op.IncrFloat{Key: key, Delta: math.Inf(1)}, &op.HistoryBefore{History: op.History{Key: key, Limit: 1}, Before: 2})
-	r.script(&op.SeqCreate{Name: key, SeqSettings: op.SeqSettings{Start: 1, Step: 1, Min: 1, Max: 3}},
+	r.script(incr, incr, &op.IncrFloat{Key: key, Delta: math.Inf(1)}, &op.HistoryBefore{Key: key, Limit: 1, Before: 2})
+	r.script(&op.SeqCreate{Name: key, Start: 1, Step: 1, Min: 1, Max: 3},
 		&op.SeqNext{Name: key, Count: 3, Idem: key, IdemMilli: 50}, &op.SeqNext{Name: key, Count: 1, Idem: key, IdemMilli: 50},
 		&op.SeqNext{Name: key, Count: 1}, &op.SeqSet{Name: key, Value: 1}, &op.SeqSet{Name: key, Value: 9},
 		&op.SeqAlter{Name: key, Cycle: new(true)}, &op.SeqNext{Name: key, Count: 1})

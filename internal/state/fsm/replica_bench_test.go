@@ -177,7 +177,7 @@ func BenchmarkHistoryReads(b *testing.B) {
 		}},
 		{"backup", func() {
 			from, to := slots()
-			r.read(&op.ExportVersions{Export: op.Export{Space: op.SpaceKey, From: from, To: to, Since: r.Safe(), MaxBytes: 4 << 20}})
+			r.read(&op.ExportVersions{Space: op.SpaceKey, From: from, To: to, Since: r.Safe(), MaxBytes: 4 << 20})
 		}},
 		{"snapshot", func() {
 			_, err := r.Snapshot(io.Discard)

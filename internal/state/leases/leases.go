@@ -121,8 +121,8 @@ func grant(v mvcc.View, o *op.LeaseGrant) (op.Result, error) {
 	if o.ID == 0 || o.TTLMilli <= 0 {
 		return op.Result{Status: op.BadSettings}, nil
 	}
-	l := lease{v: v, name: o.ID.Name()}
-	l.LeaseState = op.LeaseState{User: o.User, TTLMilli: o.TTLMilli, SlackMilli: o.SlackMilli, Renewed: v.Now()}
+	l := lease{v: v, name: o.ID.Name(),
+		LeaseState: op.LeaseState{User: o.User, TTLMilli: o.TTLMilli, SlackMilli: o.SlackMilli, Renewed: v.Now()}}
 	return op.Result{Done: true, Int: int64(o.ID)}, l.put()
 }
 

@@ -130,7 +130,7 @@ func TestUnattachedDeletesStaleHolder(t *testing.T) {
 	viewtest.Exec(t, v, &op.LockBreak{Name: lock, AnyOwner: true}, runAny)
 	holder := op.Holder(lock, owner("x"))
 	_, before, _ := v.Get(holder)
-	res := viewtest.Exec(t, v, &op.LeaseUnattached{Member: op.Member{ID: 7, Name: holder}}, Run)
+	res := viewtest.Exec(t, v, &op.LeaseUnattached{ID: 7, Name: holder}, Run)
 	if _, after, _ := v.Get(holder); !res.Done || !before || after {
 		t.Errorf("unattached: %v; the record existed before: %v, and after: %v", res.Done, before, after)
 	}

@@ -62,9 +62,8 @@ var (
 	}
 	_ = client.Options{DB: int(0)}
 	_ = client.LockRequest{Names: []string{}, Owner: "", TTL: time.Second, Wait: time.Second, Shared: true, Permits: int(0), Lease: &client.Lease{}}
-	_ = client.Commit{Timestamp: int64(0), Changes: []client.Change{{Deleted: true, KeyValue: client.KeyValue{
-		Key: "", Value: "", Revision: int64(0), Omitted: true, Timestamp: int64(0), TTL: time.Second, Lease: int64(0),
-	}}}}
+	_ = client.Commit{Timestamp: int64(0), Changes: []client.Change{{Deleted: true,
+		Key: "", Value: "", Revision: int64(0), Omitted: true, Timestamp: int64(0), TTL: time.Second, Lease: int64(0)}}}
 	_ = client.Leader{Elected: true, Value: ""}
 	_ = client.Range{First: int64(0), Last: int64(0), Step: int64(0)}
 

@@ -57,11 +57,11 @@ var (
 )
 
 // WithStatus returns an outcome that has only a status.
-func WithStatus(s op.Status) op.Outcome { return op.Outcome{Result: op.Result{Status: s}} }
+func WithStatus(s op.Status) op.Outcome { return op.Outcome{Status: s} }
 
 // WithRecord returns the outcome of an operation that finds a transaction record.
 func WithRecord(s op.TxnState) op.Outcome {
-	return op.Outcome{Result: op.Result{Done: true, Found: true, Txn: &s}}
+	return op.Outcome{Done: true, Found: true, Txn: &s}
 }
 
 // Names returns the names of keys.

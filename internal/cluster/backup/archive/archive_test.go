@@ -114,7 +114,7 @@ func TestEncryptedFilesAreAuthenticated(t *testing.T) {
 }
 
 func TestCovering(t *testing.T) {
-	chain := Chain{{Header: Header{ID: 10}}, {Header: Header{ID: 20, Since: 10}}, {Header: Header{ID: 30, Since: 20, Versions: true}}}
+	chain := Chain{{ID: 10}, {ID: 20, Since: 10}, {ID: 30, Since: 20, Versions: true}}
 	for at, want := range map[op.Timestamp]op.Timestamp{9: 0, 10: 10, 15: 0, 20: 20, 21: 30, 30: 30, 31: 0} {
 		if f, err := chain.Covering(at); (err != nil) != (want == 0) || err == nil && f.ID != want {
 			t.Errorf("Covering(%d) = %+v, %v; want backup %d", at, f, err, want)

@@ -285,7 +285,7 @@ func TestRecoverStagingTransactions(t *testing.T) {
 		stage := func(name string, parts int) (id op.TxnID, anchors []op.Name) {
 			id, anchors = clustertest.Now(f.t, n), []op.Name{op.Key([]byte("{a}" + name)), op.Key([]byte("{b}" + name))}
 			for i, listed := range [][]op.Name{anchors, nil}[:parts] {
-				f.Do(0, &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set(string(anchors[i].Key), "v")}}, Txn: id, Primary: anchors[0],
+				f.Do(0, &op.Prepare{Ops: []op.Op{clustertest.Set(string(anchors[i].Key), "v")}, Txn: id, Primary: anchors[0],
 					Part: &op.Part{Anchors: listed, Deadline: id.Add(2000)}})
 			}
 			return id, anchors

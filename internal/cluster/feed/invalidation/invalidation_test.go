@@ -294,7 +294,7 @@ func TestKeysWithIntents(t *testing.T) {
 		if cached != 1 {
 			t.Fatal("nothing is cached")
 		}
-		p := &op.Prepare{Multi: op.Multi{Ops: []op.Op{clustertest.Set("k", "2")}}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("home"))}
+		p := &op.Prepare{Ops: []op.Op{clustertest.Set("k", "2")}, Txn: clustertest.Now(t, n), Primary: op.Key([]byte("home"))}
 		if out := c.Do(1, p)[0]; !out.Done {
 			t.Fatalf("%+v", out)
 		}

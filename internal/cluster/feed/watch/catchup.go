@@ -42,7 +42,7 @@ func (s *Service) readBacklog(ctx context.Context, o *op.Changes) op.Outcome {
 		return op.Outcome{Err: ctx.Err()}
 	}
 	if s.topicAdmits(o) {
-		return op.Outcome{Result: op.Result{TS: o.Since}}
+		return op.Outcome{TS: o.Since}
 	}
 	out := s.Changes(ctx, o)
 	if out.Err == nil && out.Status == op.OK && len(out.Items) == 0 {

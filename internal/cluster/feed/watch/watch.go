@@ -223,5 +223,5 @@ func endOfWait(ctx context.Context, w *watcher) op.Outcome {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return op.Outcome{Err: fmt.Errorf("%w: the wait was cancelled", router.ErrTryAgain)}
 	}
-	return op.Outcome{Result: op.Result{Done: true, TS: w.since, Found: w.state != confirmed}}
+	return op.Outcome{Done: true, TS: w.since, Found: w.state != confirmed}
 }

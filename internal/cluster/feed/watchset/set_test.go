@@ -26,7 +26,7 @@ type read struct {
 }
 
 func (r read) page(bytes int) {
-	r.done(op.Outcome{Result: op.Result{TS: r.since + 1, Items: []op.Item{{Value: make([]byte, bytes)}}}})
+	r.done(op.Outcome{TS: r.since + 1, Items: []op.Item{{Value: make([]byte, bytes)}}})
 }
 
 type fixture struct {

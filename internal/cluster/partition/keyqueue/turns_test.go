@@ -60,7 +60,7 @@ func TestWhichWritesAPessimisticLockRefuses(t *testing.T) {
 			{&op.SeqNext{Name: key}, k},
 			{&op.LockExtend{Name: key}, k},
 			{&op.DeleteExpired{Name: name(k)}, k},
-			{&op.LeaseRelease{Member: op.Member{Name: name(k)}}, k},
+			{&op.LeaseRelease{Name: name(k)}, k},
 			{&op.Resolve{Txn: 2, Names: []op.Name{name(k)}}, k},
 		} {
 			l.forward(c.o, set(j))

@@ -192,7 +192,7 @@ func TestTwoPhaseCommitNeverWaitsForALatch(t *testing.T) {
 			l.admit(o)
 			l.expectLog(k)
 		}
-		l.admit(&op.Prepare{Multi: op.Multi{Ops: []op.Op{set(j)}}, Txn: 2, Primary: name(j)})
+		l.admit(&op.Prepare{Ops: []op.Op{set(j)}, Txn: 2, Primary: name(j)})
 		l.expectLog(j)
 		l.remote(op.LatchRelease, 1, k)
 		l.mustSubmit(l.hold(k), "1")

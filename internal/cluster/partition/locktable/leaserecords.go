@@ -56,7 +56,7 @@ func (l *ttlTimers) setRecord(key holdKey, rec mvcc.Record, c *fsm.LeaseClock) e
 		return err
 	}
 	if e == nil {
-		e = &ttlTimer{holdKey: key, recordTimer: recordTimer{pruneAt: pruneFrom}}
+		e = &ttlTimer{holdKey: key, pruneAt: pruneFrom}
 		l.byHold[key] = e
 		l.records++
 		heap.Push(&l.due, e)

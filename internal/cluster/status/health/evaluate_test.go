@@ -19,7 +19,7 @@ func healthyView(t *testing.T, size int) *view {
 	for i := range size {
 		id := fmt.Sprint("n", i+1)
 		members = append(members, placement.Node{ID: id, Name: id, PeerAddr: id, Status: placement.Active})
-		v.nodes[id] = &Node{Up: true, Resources: Resources{Build: "1"}}
+		v.nodes[id] = &Node{Up: true, Build: "1"}
 	}
 	var err error
 	if v.state, err = placement.New("cluster", members[0], 2, 3); err != nil {

@@ -18,7 +18,7 @@ func replacedView(t *testing.T) *view {
 	if err := v.state.Join(placement.Node{ID: "new", Name: "n3", PeerAddr: "n3"}); err != nil {
 		t.Fatal(err)
 	}
-	v.nodes["new"] = &Node{Up: true, Resources: Resources{Build: "1"}}
+	v.nodes["new"] = &Node{Up: true, Build: "1"}
 	v.state = markReplaced(v.state)
 	return v
 }

@@ -139,7 +139,7 @@ func TestUninitializedMemberIsNotCaughtUp(t *testing.T) {
 	n := &Monitor{cfg: Config{NodeID: "self", Clock: clock.Real()}}
 	for _, empty := range []bool{false, true} {
 		what := newPeerStatus()
-		what.replicas[0] = timedReport{ReplicaReport: placement.ReplicaReport{Applied: 9, Empty: empty}}
+		what.replicas[0] = timedReport{Applied: 9, Empty: empty}
 		n.cache.put("other", what, n.cfg.Clock.Mono())
 		members := n.membersOf(0, 9, &raftgroup.Status{Commit: 9, Peers: []raftgroup.Peer{{ID: "other"}}})
 		if members[0].CaughtUp == empty {

@@ -31,8 +31,8 @@ func (m *Monitor) Condition(node string) placement.Condition {
 }
 
 func (m *Monitor) ownVerdicts() ownVerdicts {
-	own := ownVerdicts{speed: m.syncs.read()}
-	own.failure = m.penalty.read(m.cfg.Clock.Mono())
+	own := ownVerdicts{speed: m.syncs.read(),
+		failure: m.penalty.read(m.cfg.Clock.Mono())}
 	return own
 }
 

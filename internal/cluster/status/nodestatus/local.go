@@ -126,7 +126,7 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 		return
 	}
 	s.seq++
-	s.replicas[r.Range] = &localReplica{timedReport: timedReport{ReplicaReport: r, since: since}, seq: s.seq}
+	s.replicas[r.Range] = &localReplica{ReplicaReport: r, since: since, seq: s.seq}
 }
 
 func similar(a, b *placement.ReplicaReport) bool {

@@ -36,7 +36,7 @@ const resumeSteps = 20
 // NewCoroutine returns a coroutine that will run f, and charges t for it.
 func NewCoroutine(t *Thread, f *Function) *Thread {
 	t.Charge(threadBytes)
-	co := &Thread{state: t.state, coroutine: coroutine{status: Suspended}}
+	co := &Thread{state: t.state, status: Suspended}
 	co.Push(f)
 	return co
 }

@@ -16,7 +16,7 @@ func Compile(source, chunkName string) (proto *Proto, err error) {
 	}()
 	proto = &Proto{chunkName: chunkName, varargs: varargsUsed}
 	p := &parser{
-		lexer:    lexer{chunkName: chunkName, source: source, line: 1},
+		chunkName: chunkName, source: source, line: 1,
 		function: &functionScope{proto: proto},
 		visible:  map[string]*variable{},
 		labelled: hasLabel(source),

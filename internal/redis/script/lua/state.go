@@ -46,7 +46,7 @@ type State struct {
 // NewState returns an interpreter without globals.
 func NewState() *State {
 	s := &State{Globals: &Table{}}
-	s.main = &Thread{state: s, stack: make([]Value, retainedStack), coroutine: coroutine{status: Running}}
+	s.main = &Thread{state: s, stack: make([]Value, retainedStack), status: Running}
 	return s
 }
 
