@@ -10,7 +10,7 @@
   <version>0</version>
 
   <properties>
-    <shedlock.version>7.12.0</shedlock.version>
+    <shedlock.version>7.10.1</shedlock.version>
   </properties>
 
   <dependencyManagement>
