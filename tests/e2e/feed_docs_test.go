@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -52,6 +54,8 @@ func awaitContent(t *testing.T, path string, accept func(content string) bool) {
 
 func TestDocumentedReload(t *testing.T) {
 	blocks := docrun.Blocks(t, feedPage, "Reload a process", 2)
+	// Under nohup, a child would inherit the ignored signal, which a shell cannot trap. A handler is not inherited.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	const app = "#!/bin/sh\ntrap 'cp app.json loaded.json' HUP\necho $$ > app.pid\nwhile :; do sleep 0.05; done\n"
 	s, sh := feedShell(t, map[string]string{"reload.sh": blocks[0], "app": app})
 	c := connect(t, s.Listen)
