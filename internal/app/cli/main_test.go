@@ -54,7 +54,8 @@ func TestCommandLine(t *testing.T) {
 	}{
 		"no command":               {nil, nil, 0, "server", ""},
 		"help":                     {[]string{"help"}, nil, 0, "ping", ""},
-		"help of server":           {[]string{"server", "--help"}, nil, 0, "$KAHUNA_DATA_DIR", ""},
+		"help of server":           {[]string{"server", "--help"}, nil, 0, "--bootstrap-expect", ""},
+		"all help of server":       {[]string{"server", "--help-all"}, nil, 0, "$KAHUNA_SENTINEL_LISTEN", ""},
 		"version":                  {[]string{"version"}, nil, 0, "kahuna ", ""},
 		"version, more":            {[]string{"version", "x"}, nil, 64, "", `unexpected argument "x"`},
 		"no such command":          {[]string{"sevrer"}, nil, 64, "", `unknown command "sevrer"`},

@@ -19,27 +19,22 @@ import (
 	"kahuna/internal/base/timerslack"
 )
 
-const serverHelp = `NAME:
-   {{.HelpName}} - {{.Usage}}
+const serverHelp = `Usage: kahuna server [options]
 
-USAGE:
-   {{.HelpName}} [options]
+Run a server until SIGTERM or SIGINT. Every setting is a flag such as --data-dir DIR, a variable such
+as KAHUNA_DATA_DIR, and a key in the settings file. Flags override the environment, which overrides
+the file. SIGHUP reloads the file. The files of secrets are read again when they change.
 
-Every setting is a flag, an environment variable and a key in the settings file (--config). Flags
-override the environment, which overrides the file. SIGHUP reloads the file. The files of secrets
-are read again when they change.
-
-   --check
-       ` + checkUsage + "\n"
-
-const checkUsage = "Validate the settings and the files that they name, and exit with 0 or 78 without starting."
+   --help-all             Describe all settings. --help lists only those that a deployment needs.
+   --check                Validate the settings and their files without starting; exit with 0 or 78.
+`
 
 func serverCommand() *cli.Command {
 	return &cli.Command{
 		Name:               "server",
 		Usage:              "run a server until SIGTERM or SIGINT",
-		CustomHelpTemplate: serverHelp + config.FlagHelp(),
-		Flags:              append(flags(), &cli.BoolFlag{Name: "check", Usage: checkUsage}),
+		CustomHelpTemplate: serverHelp + config.ShortFlagHelp(),
+		Flags:              append(flags(), &cli.BoolFlag{Name: "check"}, &cli.BoolFlag{Name: "help-all"}),
 		OnUsageError:       usageError,
 		Action:             func(c *cli.Context) error { return runServer(newInvocation(c)) },
 	}
@@ -63,6 +58,10 @@ func defaultBudget() int64 {
 func runServer(c *invocation) error {
 	if c.Args().Present() {
 		return unexpectedArgument(c.Context, c.Args().First())
+	}
+	if c.Bool("help-all") {
+		_, err := fmt.Fprint(c.out, serverHelp, config.FlagHelp())
+		return err
 	}
 	load := func() (*config.Config, error) { return config.Load(c.configSources()) }
 	cfg, err := load()

@@ -17,6 +17,9 @@ var commonKeys = []string{
 	"join", "bootstrap-expect", "cluster-secret-file", "requirepass", "zone", "memory-bytes-max", "backup-target", "log-level",
 }
 
+// deploymentKeys are the common settings that every deployment of a cluster considers.
+var deploymentKeys = commonKeys[:12]
+
 // documented returns a section with the common settings, followed by the advanced ones by topic.
 func documented() []section {
 	common, byKey := section{title: "Common settings"}, ByKey()
@@ -33,7 +36,29 @@ func documented() []section {
 	return sections
 }
 
-// FlagHelp returns the flags of `kahuna server` for its help.
+// ShortFlagHelp returns the flags that a deployment needs, each with the first sentence of its help.
+func ShortFlagHelp() string {
+	const flagColumns = 26
+	var b strings.Builder
+	byKey := ByKey()
+	for _, key := range deploymentKeys {
+		s, flag := byKey[key], "--"+key
+		if s.Secret() {
+			flag += "[" + FileSuffix + "]"
+		}
+		summary, _, _ := strings.Cut(strings.TrimSuffix(s.Help, "."), ". ")
+		if s.Default() != "" {
+			summary += " (" + s.Default() + ")"
+		}
+		for _, line := range text.Wrap(summary+".", exampleColumns-flagColumns) {
+			fmt.Fprintf(&b, "   %-*s%s\n", flagColumns-3, flag, line)
+			flag = ""
+		}
+	}
+	return b.String()
+}
+
+// FlagHelp returns all flags of `kahuna server` for its help.
 func FlagHelp() string {
 	var b strings.Builder
 	for i, section := range documented() {

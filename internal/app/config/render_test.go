@@ -114,6 +114,13 @@ func TestReference(t *testing.T) {
 	compare(t, "../../../docs/reference/configuration.md", markdown())
 }
 
+func TestShortFlagHelp(t *testing.T) {
+	help := ShortFlagHelp()
+	if strings.Count(help, "   --") != 12 || strings.Count(help, "\n") > 16 || !strings.Contains(help, "Redis clients (127.0.0.1:6379).") {
+		t.Errorf("got\n%s", help)
+	}
+}
+
 func TestFlagHelp(t *testing.T) {
 	help := FlagHelp()
 	for _, want := range []string{"\nCOMMON SETTINGS:\n   --config VALUE  [$KAHUNA_CONFIG]\n", "\nADVANCED: LISTENERS:\n", "5000 (5 s)", "16777216 (16 MiB)", "--listen-tls[=false]"} {

@@ -73,6 +73,9 @@ func flagFacts(t *testing.T) (facts []string) {
 		"cli", "kv export", "kv import",
 	} {
 		_, help := run(t, append(strings.Fields(command), "--help")...)
+		if strings.Contains(help, "--help-all") {
+			_, help = run(t, command, "--help-all")
+		}
 		for _, m := range flags.FindAllStringSubmatch(help, -1) {
 			if name := m[1] + m[2]; name != "--help" {
 				facts = append(facts, "flag "+command+" "+name)
