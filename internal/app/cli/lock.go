@@ -31,7 +31,8 @@ In the job, kahuna kv set --if-held and kahuna kv del --if-held write only while
 To fence other writes, such as HSET, see kahuna cli help LOCKASSERT.
 
 To elect a leader, run the same command with --wait on several machines: one runs, and the next takes over
-when it ends. kahuna locks shows who holds a lock, and kahuna cli LOCKBREAK NAME frees a stuck one.
+when it ends. After 30s, a waiter names the holder. kahuna locks shows who holds a lock and for how long,
+and kahuna cli LOCKBREAK NAME frees a stuck one.
 
 Exit codes: the command's own; 128+n if signal n killed it; 126 or 127 if it could not be started;
 75 (or -E) held by another owner; 74 lock lost and command stopped; 69 no server reachable;
@@ -52,6 +53,7 @@ func lockCommand() *cli.Command {
 		&cli.StringFlag{Name: "label", Usage: "text that others see in the owner ID, which becomes LABEL@HOST:PID:RANDOM and stays unique"},
 		graceFlag(), onLostFlag("lock"),
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
+		&cli.BoolFlag{Name: "quiet", Usage: "print nothing about a lock that another owner holds, as for cron; other errors still appear"},
 		spreadFlag(),
 	}, clientFlags()...)
 	command := clientCommand("lock", "NAME... [options] -- COMMAND [ARGUMENT...]", "run a command while holding locks", flags, lock)
@@ -77,11 +79,15 @@ func lock(c *invocation) error {
 	if err != nil {
 		return err
 	}
+	o.Quiet = c.Bool("quiet")
 	outer, _ := lockrun.Surrounding(c.getenv, o.Client.DB) // Invalid variables do not come from a kahuna lock.
 	err = withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lock(c.ctx, o, r, outer) })
 	held, isHeld := errors.AsType[*client.HeldError](err)
 	if !isHeld {
 		return runFailure(err)
+	}
+	if o.Quiet {
+		return exit.With(c.Int("E"), nil)
 	}
 	names := text.Escape(strings.Join(held.Names, ", "))
 	if held.Wait > 0 {

@@ -10,7 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"kahuna/client"
+	"kahuna/internal/app/lockrun"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
+	"kahuna/internal/op"
 )
 
 const (
@@ -29,7 +32,7 @@ func locks(c *session) error {
 	}
 	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
 	if !c.Bool("json") {
-		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME")
+		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME\tHELD")
 	}
 	for batch := range slices.Chunk(names, locksAtOnce) {
 		views, err := lockViews(c, batch)
@@ -73,6 +76,7 @@ type lockView struct {
 	name  string
 	info  *client.Reply
 	queue []client.Reply
+	now   op.Timestamp // see lockrun.HeldMilli
 }
 
 // lockViews reads the holders and queues of locks.
@@ -85,9 +89,13 @@ func lockViews(c *session, names []string) ([]lockView, error) {
 	if err != nil {
 		return nil, err
 	}
+	now, err := c.timestamp()
+	if err != nil && !remote.HasPrefix(err, "NOPERM") {
+		return nil, err
+	}
 	views := make([]lockView, len(names))
 	for i, name := range names {
-		views[i] = lockView{name: name, info: &infos[i]}
+		views[i] = lockView{name: name, info: &infos[i], now: now}
 		if fieldOf(&infos[i], "waiting").Int == 0 {
 			continue
 		}
@@ -117,20 +125,27 @@ func (l lockView) writeRows(table *tabwriter.Writer) {
 		if lease := h.Field("lease"); lease != nil {
 			left = fmt.Sprint("lease ", lease.Int)
 		}
-		fmt.Fprintf(table, "%s\t%s\theld\t%s\t%d\t%s\n", name, mode, text.Escape(fieldOf(&h, "owner").Text), fieldOf(&h, "token").Int, left)
+		token := fieldOf(&h, "token").Int
+		fmt.Fprintf(table, "%s\t%s\theld\t%s\t%d\t%s\t%s\n", name, mode, text.Escape(fieldOf(&h, "owner").Text), token, left,
+			text.Millis(lockrun.HeldMilli(token, l.now)))
 	}
 	for i, w := range l.queue {
-		fmt.Fprintf(table, "%s\t%s\twaiting #%d\t%s\t-\t%s waited\n", name, fieldOf(&w, "mode").Text, i+1,
+		fmt.Fprintf(table, "%s\t%s\twaiting #%d\t%s\t-\t%s waited\t-\n", name, fieldOf(&w, "mode").Text, i+1,
 			text.Escape(fieldOf(&w, "owner").Text), text.Millis(fieldOf(&w, "waited-ms").Int))
 	}
 	if more := fieldOf(l.info, "waiting").Int - int64(len(l.queue)); more > 0 {
-		fmt.Fprintf(table, "%s\t-\twaiting\t(%d not listed)\t-\t-\n", name, more)
+		fmt.Fprintf(table, "%s\t-\twaiting\t(%d not listed)\t-\t-\t-\n", name, more)
 	}
 }
 
 func (l lockView) object() map[string]any {
+	holders := fieldOf(l.info, "holders").Parts
+	objects := ownerObjects(holders)
+	for i := range holders {
+		objects[i]["held-ms"] = lockrun.HeldMilli(fieldOf(&holders[i], "token").Int, l.now)
+	}
 	return map[string]any{"name": l.name, "mode": fieldOf(l.info, "mode").Text, "permits": fieldOf(l.info, "permits").Int,
-		"holders": ownerObjects(fieldOf(l.info, "holders").Parts), "waiting": fieldOf(l.info, "waiting").Int, "queue": ownerObjects(l.queue)}
+		"holders": objects, "waiting": fieldOf(l.info, "waiting").Int, "queue": ownerObjects(l.queue)}
 }
 
 // ownerObjects returns the JSON form of holders or waiters.

@@ -14,7 +14,11 @@ import (
 // either a client error or has an exit code, such as the command's own. outer are the Surrounding holds.
 func Lock(ctx context.Context, o Options, r client.LockRequest, outer []Hold) error {
 	r.TTL = o.TTL
-	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
+	return run(ctx, o, func(ctx context.Context, pool *client.Pool, log *messageLog) (*held, error) {
+		if !o.Quiet && r.Wait > noticeAfter {
+			stop := noticeLongWait(ctx, log, func(ctx context.Context) string { return describeWait(ctx, pool, r.Names) })
+			defer stop()
+		}
 		hold, err := pool.Acquire(ctx, r)
 		if err != nil {
 			return nil, err
@@ -48,7 +52,7 @@ const (
 // the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
 // With o.Check, the keys exist only while that check succeeds.
 func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
-	return run(ctx, o, func(ctx context.Context, pool *client.Pool) (*held, error) {
+	return run(ctx, o, func(ctx context.Context, pool *client.Pool, _ *messageLog) (*held, error) {
 		lease, err := grantOrAdopt(ctx, pool, o.TTL, id)
 		if err != nil {
 			return nil, err

@@ -72,7 +72,7 @@ func holdMain() int {
 	}()
 	o := Options{TTL: time.Hour, Grace: time.Minute, OnLost: Term, Command: os.Args[1:], Log: os.Stderr,
 		Environ: append([]string{fmt.Sprint("HOLDER=", os.Getpid())}, os.Environ()...)}
-	return exit.Code(run(context.Background(), o, func(context.Context, *client.Pool) (*held, error) {
+	return exit.Code(run(context.Background(), o, func(context.Context, *client.Pool, *messageLog) (*held, error) {
 		return &held{renewer: l, noun: "lock", ttl: o.TTL, registration: fakeRegistration(), release: func(releasing context.Context) error {
 			if ctx.Err() != nil {
 				<-releasing.Done() // After a loss, the release must not wait for the cluster.

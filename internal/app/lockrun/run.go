@@ -46,6 +46,7 @@ type Options struct {
 	Grace   time.Duration // between SIGTERM and SIGKILL, within the lease; at most TTL/2
 	OnLost  OnLost
 	Log     io.Writer // messages for the user
+	Quiet   bool      // Lock prints nothing about a long wait
 	Check   Check     // only for Lease
 }
 
@@ -69,7 +70,7 @@ type held struct {
 }
 
 // acquirer acquires locks or a lease. After an error nothing is held.
-type acquirer func(context.Context, *client.Pool) (*held, error)
+type acquirer func(context.Context, *client.Pool, *messageLog) (*held, error)
 
 // interruptedStatus is the exit code after SIGINT.
 const interruptedStatus = 128 + int(syscall.SIGINT)
@@ -94,7 +95,7 @@ func (j *holder) run(ctx context.Context, o Options, acquire acquirer) error {
 	defer pool.Close()
 	var h *held
 	err := untilSignal(ctx, j.signals, func(ctx context.Context) (err error) {
-		h, err = acquire(ctx, pool)
+		h, err = acquire(ctx, pool, j.log)
 		return err
 	})
 	j.interrupted = exit.Code(err) == interruptedStatus

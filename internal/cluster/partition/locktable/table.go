@@ -240,6 +240,9 @@ func (s *Table) AwaitsWrite(name, owner []byte) bool {
 // Waiters returns the number of lock waiters at this replica, including absent ones.
 func (s *Table) Waiters() int { return int(s.waiters.count.Load()) }
 
+// LongestWait returns the longest current wait for a lock. It visits every lock that has waiters.
+func (s *Table) LongestWait() time.Duration { return s.waiters.longestWait() }
+
 // WaitersFor returns the number of owners that wait for one lock.
 func (s *Table) WaitersFor(name []byte) int { return s.waiters.waiting(name) }
 

@@ -203,3 +203,20 @@ func TestNewLeaderWaitsForDistantWaiters(t *testing.T) {
 	r.drain()
 	r.want(near, "token")
 }
+
+func TestLongestWait(t *testing.T) {
+	r := newHarness(t)
+	r.lock(exclusive("holder"))
+	first := r.wait("first")
+	r.pass(3 * time.Second)
+	second := r.wait("second")
+	r.pass(time.Second)
+	for i, want := range []time.Duration{4 * time.Second, time.Second, 0} {
+		if got := r.w.longestWait(); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		if i < 2 {
+			r.end([]*caller{first, second}[i], true)
+		}
+	}
+}

@@ -269,6 +269,19 @@ func (w *waitTable) waiting(name []byte) int {
 	return 0
 }
 
+// longestWait returns for how long the first waiter of any lock has waited, or 0.
+func (w *waitTable) longestWait() (longest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := w.mono()
+	for _, l := range w.queues {
+		if p := l.first(); p != nil {
+			longest = max(longest, now-p.since)
+		}
+	}
+	return longest
+}
+
 // list returns the first waiters of a lock, and the number of those that are being served.
 func (w *waitTable) list(name []byte, limit int) (waiters []op.Result, serving int64) {
 	w.mu.Lock()
