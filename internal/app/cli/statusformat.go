@@ -71,7 +71,7 @@ func writeNodeTable(b *strings.Builder, nodes []health.Node) {
 			}
 			memory = fmt.Sprintf("%s of %s", humanize.IBytes(uint64(n.MemoryBytes)), humanize.IBytes(uint64(n.MemoryBytesMax)))
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", text.Escape(n.Name), text.Escape(n.State()),
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", text.Escape(n.DisplayName()), text.Escape(n.State()),
 			text.Escape(cmp.Or(n.Build, "-")), text.Escape(cmp.Or(n.Zone, "-")), n.Leaders, n.Replicas, n.Lag, disk, memory)
 	}
 	table.Flush() // A Builder does not fail.

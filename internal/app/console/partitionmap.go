@@ -52,9 +52,9 @@ func newPartitionMap(r *health.Report) partitionMap {
 	for _, n := range r.Nodes {
 		m.Lanes = append(m.Lanes, mapLane{
 			Node:  n,
-			Leads: cells(partitions, func(p *health.Partition) int { return heightIf(p.Leader == n.Name, 100) }),
+			Leads: cells(partitions, func(p *health.Partition) int { return heightIf(p.Leader == n.DisplayName(), 100) }),
 			Follows: cells(partitions, func(p *health.Partition) int {
-				return heightIf(p.Leader != n.Name && slices.Contains(p.Replicas, n.Name), 100)
+				return heightIf(p.Leader != n.DisplayName() && slices.Contains(p.Replicas, n.DisplayName()), 100)
 			}),
 		})
 	}

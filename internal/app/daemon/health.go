@@ -36,6 +36,10 @@ func (k *kahunaNode) problems() (found []string) {
 func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 	cfg, n := k.cfg, k.node
 	window, build := h.Stats.NewWindow(), version.Get().Name()
+	var callers func() map[string]string
+	if k.network != nil {
+		callers = k.network.TakeCallers
+	}
 	return health.Deps{
 		NodeID: n.Identity().Node(), Clock: clock.Real(), Status: n.Status(), State: n.Router().State,
 		SentinelMaster: k.sentinel.MasterName, Logger: k.log, Problems: k.problems, Bottlenecks: n.Controller().Bottlenecks,
@@ -74,7 +78,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			return top
 		},
 		Users:  func() []health.UserTotals { return userTotals(h) },
-		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret,
+		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret, Callers: callers,
 	}
 }
 

@@ -19,7 +19,7 @@ func (c *Collector) clusterMetrics(e *scrape, r *health.Report) {
 	}
 	e.gauge("partitions_leaderless", "Partitions of the cluster, including the meta group, with no leader that this node can reach.",
 		leaderless)
-	e.gauge("partitions_under_replicated", "Partitions of the cluster, including the meta group, with a replica that is missing, unreachable or catching up.",
+	e.gauge("partitions_under_replicated", "Partitions of the cluster, including the meta group, with a replica that is missing, unreachable, catching up or on a full disk.",
 		underReplicated)
 	lag, down, slow := map[string]uint64{}, map[string]bool{}, map[string]bool{} // Names need not be unique.
 	for _, n := range r.Nodes {

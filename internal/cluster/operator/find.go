@@ -31,7 +31,7 @@ func (o *Overview) Find(what string) (*placement.Node, error) {
 		case len(found) == 1:
 			return found[0], nil
 		case len(found) > 1:
-			return nil, refused("%d nodes match, including %s; give a longer name or ID", len(found), listNodes(found))
+			return nil, refused("%d nodes match, including %s; give the ID of one", len(found), o.listNodes(found))
 		}
 	}
 	return nil, refused("there is no such node; NODE LIST shows the nodes")
@@ -61,7 +61,7 @@ func (o *Overview) FindStrictly(what string) (*placement.Node, error) {
 	cutsNumber := beginsName && isDigit(what[len(what)-1]) && isDigit(n.Name[len(what)])
 	if loneDigit || cutsNumber {
 		return nil, refused("no node is named %q, which only begins the name or ID of %s; give the whole name or ID",
-			what, listNodes([]*placement.Node{n}))
+			what, o.listNodes([]*placement.Node{n}))
 	}
 	return n, nil
 }
@@ -71,11 +71,15 @@ func isDigit(b byte) bool { return '0' <= b && b <= '9' }
 // listedNodesMax is the number of nodes that an error names.
 const listedNodesMax = 10
 
-// listNodes returns the names and IDs of nodes for an error.
-func listNodes(nodes []*placement.Node) string {
+// listNodes describes nodes for an error.
+func (o *Overview) listNodes(nodes []*placement.Node) string {
 	var all []string
 	for _, n := range nodes[:min(len(nodes), listedNodesMax)] {
-		all = append(all, fmt.Sprintf("%q (ID %s)", n.Name, n.ID))
+		state := "down"
+		if o.Live(n.ID) {
+			state = "up"
+		}
+		all = append(all, fmt.Sprintf("%q (ID %s, at %s, %s, %s)", n.Name, n.ID, n.ClientAddr, n.Status, state))
 	}
 	return strings.Join(all, ", ")
 }

@@ -69,18 +69,19 @@ func TestFindByName(t *testing.T) {
 
 func TestFindStrictly(t *testing.T) {
 	all := operator.Overview{State: &placement.State{Nodes: []placement.Node{
-		{ID: "1a", Name: "db-20", Status: placement.Active},
+		{ID: "1a", Name: "db-20", ClientAddr: "a:1", Status: placement.Active},
 		{ID: "2b", Name: "web-3.example", Status: placement.Active},
-		{ID: "34c", Name: "10.0.0.12", Status: placement.Active},
+		{ID: "34c", Name: "10.0.0.12", ClientAddr: "c:1", Status: placement.Active},
 		{ID: "5d", Name: "7", Status: placement.Active},
-	}}}
+	}}, Reports: placement.Reports{"1a": {}}}
 	for what, want := range map[string]string{"db-20": "1a", "db-": "1a", "web-3": "2b", "34": "34c", "10": "34c", "7": "5d", "2b": "2b"} {
 		if n, err := all.FindStrictly(what); err != nil || n.ID != want {
 			t.Errorf("%s: %v, %v, want %s", what, n, err, want)
 		}
 	}
 	for what, candidates := range map[string]string{
-		"db-2": `"db-20" (ID 1a)`, "10.0.0.1": `"10.0.0.12" (ID 34c)`, "2": `"web-3.example" (ID 2b)`, "1": `"db-20" (ID 1a), "10.0.0.12" (ID 34c)`,
+		"db-2": `"db-20" (ID 1a,`, "10.0.0.1": `"10.0.0.12" (ID 34c,`, "2": `"web-3.example" (ID 2b,`,
+		"1": `"db-20" (ID 1a, at a:1, active, up), "10.0.0.12" (ID 34c, at c:1, active, down)`,
 	} {
 		_, err := all.FindStrictly(what)
 		refuses(t, err, candidates)

@@ -209,3 +209,24 @@ func TestDeadMemberLosesItsMetaVote(t *testing.T) {
 		}
 	}
 }
+
+func TestDepartureBesideAFullDisk(t *testing.T) {
+	c := still(t, 3, 1, 3)
+	for _, g := range c.groups {
+		g.leader = "n00"
+	}
+	canLeave := func(id string) bool { return CanLeave(c.s, c.reports(), c.limits, id) == nil }
+	c.conditions = map[string]Condition{"n01": {DiskFull: true}}
+	if canLeave("n02") || !canLeave("n01") {
+		t.Error("only the node with the full disk may leave")
+	}
+	c.conditions["n02"] = Condition{DiskFull: true}
+	if !canLeave("n02") {
+		t.Error("a node with a full disk cannot be replaced beside another one")
+	}
+	delete(c.conditions, "n02")
+	c.down["n02"] = time.Hour
+	if !canLeave("n02") {
+		t.Error("a dead node cannot be removed beside a full disk")
+	}
+}

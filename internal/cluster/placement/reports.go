@@ -42,6 +42,9 @@ type ReplicaReport struct {
 	Empty   bool     // The replica is waiting for its first snapshot.
 	Members []Member // The configuration. Live and CaughtUp are valid only from a leader.
 
+	// Stuck is set if entries wait, and the leader has applied none for longer than a slow cluster needs.
+	Stuck bool
+
 	// Measured is for how long this leader has measured the range with its current bounds, or 0.
 	Measured     time.Duration
 	Bytes        uint64 // The approximate size in the store.

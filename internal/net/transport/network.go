@@ -29,6 +29,7 @@ type Network struct {
 	secrets atomic.Pointer[[][]byte] // the secret, and the alternate one if there is one
 	refused atomic.Uint64            // incoming connections that were rejected
 	serving sync.Once
+	served  sync.Map // its keys are the running *serverConn
 	warned  throttle
 
 	streamsIn, streamsOut atomic.Int64
@@ -175,6 +176,18 @@ func (n *Network) MemberCallers() (addrs []string) {
 	}
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
+}
+
+// TakeCallers returns the advertised addresses of the connected nodes that have sent a request since its previous call,
+// by their IDs.
+func (n *Network) TakeCallers() map[string]string {
+	callers := map[string]string{}
+	for key := range n.served.Range {
+		if s := key.(*serverConn); s.called.Swap(false) {
+			callers[s.s.ident.node] = s.s.ident.addr
+		}
+	}
+	return callers
 }
 
 // Call sends a request and waits for the response.

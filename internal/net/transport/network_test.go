@@ -111,6 +111,19 @@ func pair(t testing.TB, change ...func(*Config)) (a, b *Network, h *testHandler)
 	return node(t, "a", newHandler(), change...), node(t, "b", h, change...), h
 }
 
+func TestTakeCallers(t *testing.T) {
+	a, b, _ := pair(t)
+	for range 2 {
+		mustCall(t, a, b.LocalAddr(), otherKind+"echo x", "x")
+		if got := b.TakeCallers(); len(got) != 1 || got["a"] != a.LocalAddr() {
+			t.Errorf("after a call, the callers are %v", got)
+		}
+		if got := b.TakeCallers(); len(got) != 0 {
+			t.Errorf("an idle connection counts as the callers %v", got)
+		}
+	}
+}
+
 func mustCall(t testing.TB, from *Network, addr, request, want string) {
 	t.Helper()
 	got, err := from.Call(t.Context(), addr, []byte(request))

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kahuna/internal/base/async/workerpool"
@@ -26,6 +27,7 @@ type serverConn struct {
 	ctx     context.Context // parent of all requests; ends with the connection
 	cancel  context.CancelFunc
 	workers *workerpool.Pool[job]
+	called  atomic.Bool // a request has arrived since the last Network.TakeCallers
 
 	mu      sync.Mutex
 	running map[uint64]context.CancelFunc
@@ -50,7 +52,9 @@ func newServerConn(n *Network, s secured) *serverConn {
 
 // run serves the connection until it ends and then waits for all handlers.
 func (s *serverConn) run() {
+	s.n.served.Store(s, nil)
 	err := s.w.runWith(s.s.raw, s.read)
+	s.n.served.Delete(s)
 	s.cancel()
 	s.workers.Wait()
 	// net.ErrClosed means a local close.
@@ -86,6 +90,7 @@ func (s *serverConn) read() error {
 
 // take dispatches a request or responds with statusBusy.
 func (s *serverConn) take(f frame) error {
+	s.called.Store(true)
 	j := job{id: f.id, request: f.payload[deadlineBytes:]}
 	if len(j.request) > 0 && raftgroup.NeverBlocks(j.request[0]) {
 		status, body := s.call(s.ctx, j.request)

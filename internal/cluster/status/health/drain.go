@@ -25,7 +25,7 @@ func (r *Report) departures() (all []string) {
 		if !found {
 			continue
 		}
-		if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Name == name && n.GroupsLeft > 0 }); i >= 0 {
+		if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.DisplayName() == name && n.GroupsLeft > 0 }); i >= 0 {
 			operation += " (" + text.Count(r.Nodes[i].GroupsLeft, "group") + " left)"
 		}
 		all = append(all, operation)
@@ -55,7 +55,7 @@ func (v *view) measureDrains() {
 func (v *view) reports(limits placement.Limits) placement.Reports {
 	reports := placement.Reports{}
 	for id, n := range v.nodes {
-		report := placement.NodeReport{Unheard: !n.Up}
+		report := placement.NodeReport{Unheard: !n.Up, DiskFull: n.WritesRefused}
 		if v.dead[id] {
 			report.Age = limits.DeadAfter
 		}
@@ -92,7 +92,7 @@ func (r *Report) DrainWarning(id string) string {
 			continue
 		}
 		remaining++
-		if n.Up {
+		if n.Up && !n.WritesRefused {
 			up++
 			zones[n.Zone]++
 		}

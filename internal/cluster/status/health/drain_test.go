@@ -11,7 +11,7 @@ import (
 func TestDrainWarning(t *testing.T) {
 	const node, zone = "no fault tolerance", "one zone"
 	for _, c := range []struct {
-		nodes    string // u is up, x down, d draining and r replaced; the first is drained
+		nodes    string // u is up, f full, x down, d draining and r replaced; the first is drained
 		zones    string
 		replicas int
 		want     string
@@ -21,6 +21,7 @@ func TestDrainWarning(t *testing.T) {
 		{"uuuu", "", 3, ""},
 		{"xuuu", "", 3, ""},
 		{"uuux", "", 3, node},
+		{"uuuf", "", 3, node},
 		{"uuud", "", 3, node},
 		{"uuuu", "", 1, node},
 		{"uuuux", "", 3, ""},
@@ -34,7 +35,7 @@ func TestDrainWarning(t *testing.T) {
 		r := &Report{Partitions: []Partition{{Replicas: make([]string, 5)}, {ID: 1, Replicas: make([]string, c.replicas)}}}
 		r.ZoneTolerance.Tolerant = c.zones != ""
 		for i, state := range c.nodes {
-			n := Node{ID: fmt.Sprint(i), Status: "active", Up: state == 'u' || state == 'd', Replaced: state == 'r'}
+			n := Node{ID: fmt.Sprint(i), Status: "active", Up: strings.ContainsRune("udf", state), WritesRefused: state == 'f', Replaced: state == 'r'}
 			if state == 'd' {
 				n.Status = "draining"
 			}
@@ -61,6 +62,8 @@ func TestDrainWithoutASpareNode(t *testing.T) {
 		{"catching up", func(v *view) { v.groups[1].Voters[2].CaughtUp = false }, "up, drained", "degraded", "catching up on n3"},
 		{"leading", func(v *view) { v.groups[1].Leader = "n3" }, "up, draining", "healthy", "draining node n3 (1 group left)"},
 		{"needed", func(v *view) { v.stop("n2") }, "up, draining", "degraded", "nodes down: n2; draining node n3 (3 groups left)"},
+		{"beside a full disk", func(v *view) { v.fill("n2") }, "up, draining", "degraded", "draining node n3 (3 groups left)"},
+		{"full, beside a full disk", func(v *view) { v.fill("n2"); v.fill("n3") }, "disk full, drained", "degraded", "nearly full on n2, n3"},
 		{"leaving", func(v *view) { v.state.Nodes[2].Status = placement.Leaving }, "up, leaving", "healthy", "removing node n3 (3 groups left)"},
 		{"beside a spare node", func(v *view) { v.addNode("n4", true) }, "up, draining", "healthy", "draining node n3"},
 		{"beside a dead node", func(v *view) { v.addNode("n4", false); v.dead = map[string]bool{"n4": true} }, "up, drained", "degraded", "down: n4"},

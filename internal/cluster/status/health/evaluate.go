@@ -19,6 +19,8 @@ type view struct {
 	groups []nodestatus.Group // the meta group, then one for each of state.Ranges
 	nodes  map[string]*Node   // the members by ID, with Up, SilentMilli and Resources set
 	dead   map[string]bool    // the members that have been down for node-dead-after-ms
+	// sharedNames has the names of the members that state calls by their labels.
+	sharedNames map[string]string
 }
 
 // evaluate derives a report from the view.
@@ -36,6 +38,9 @@ func (v *view) evaluate() *Report {
 	for id, n := range v.nodes {
 		member := v.state.Node(id)
 		n.ID, n.Name, n.Zone, n.Address = id, v.state.DisplayName(id), member.Zone, member.ClientAddr
+		if name, shared := v.sharedNames[id]; shared {
+			n.Name, n.Label = name, n.Name
+		}
 		n.Status, n.Replaced = member.Status.String(), v.replaced(id)
 		r.Nodes = append(r.Nodes, *n)
 	}
@@ -106,7 +111,7 @@ func (v *view) underReplicated(i int) bool {
 	if g.Leader == "" {
 		return slices.ContainsFunc(assigned, func(id string) bool { return !v.up(id) })
 	}
-	return len(g.Voters) < wanted && len(v.nodes) > 1 || slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return !voter.CaughtUp })
+	return len(g.Voters) < wanted && len(v.nodes) > 1 || slices.ContainsFunc(g.Voters, func(voter nodestatus.Voter) bool { return !voter.Dependable() })
 }
 
 // diagnose returns the verdict of the i-th group and its worst problem. The text continues a
@@ -124,6 +129,8 @@ func (v *view) diagnose(i int) (Verdict, string) {
 		return Unavailable, "has no majority: " + v.reachability(len(g.Voters), down)
 	case i > 0 && leader != nil && leader.WritesRefused:
 		return Unavailable, "refuses writes: the disk of its leader " + v.state.DisplayName(g.Leader) + " is nearly full"
+	case g.Stuck:
+		return Unavailable, "commits nothing: writes wait at its leader " + v.state.DisplayName(g.Leader) + ", with " + v.reachability(len(g.Voters), down)
 	case len(down) > 0:
 		return Degraded, "is under-replicated: " + v.reachability(len(g.Voters), down)
 	case len(behind) > 0:
@@ -233,7 +240,7 @@ func describe(some []Partition, v Verdict) string {
 func nodesWhere(r *Report, match func(*Node) bool) (names []string) {
 	for i := range r.Nodes {
 		if match(&r.Nodes[i]) {
-			names = append(names, r.Nodes[i].Name)
+			names = append(names, r.Nodes[i].DisplayName())
 		}
 	}
 	return names
@@ -274,9 +281,9 @@ func describeClockOffsets(nodes []Node) (offsets []string) {
 		switch n := &nodes[i]; {
 		case !n.Up || n.ClockOffsetMilli == nil:
 		case *n.ClockOffsetMilli > clockOffsetMaxMilli:
-			offsets = append(offsets, text.Millis(*n.ClockOffsetMilli)+" ahead of "+n.Name)
+			offsets = append(offsets, text.Millis(*n.ClockOffsetMilli)+" ahead of "+n.DisplayName())
 		case *n.ClockOffsetMilli < -clockOffsetMaxMilli:
-			offsets = append(offsets, text.Millis(-*n.ClockOffsetMilli)+" behind "+n.Name)
+			offsets = append(offsets, text.Millis(-*n.ClockOffsetMilli)+" behind "+n.DisplayName())
 		}
 	}
 	return offsets
@@ -294,32 +301,32 @@ func (v *view) warn(r *Report) {
 	r.Warnings = append(r.Warnings, r.diskWarnings()...)
 	r.Warnings = append(r.Warnings, v.zoneWarnings(r)...)
 	r.Warnings = append(r.Warnings, r.clientWarnings()...)
-	dead := nodesWhere(r, func(n *Node) bool { return v.dead[n.ID] && n.Status == placement.Active.String() })
+	isDead := func(n *Node) bool { return v.dead[n.ID] && n.Status == placement.Active.String() }
+	dead := nodesWhere(r, isDead)
 	if len(dead) > 0 && !r.Stale {
-		add("down for longer than node-dead-after-ms: %s; remove each node that will not return, as with NODE LEAVE %s", text.List(dead), dead[0])
+		add("down for longer than node-dead-after-ms: %s; remove each node that will not return, as with NODE LEAVE %s",
+			text.List(dead), r.firstWhere(isDead).argument())
 	}
 	active := v.state.ActiveNodes() - len(dead)
 	if factor := min(active-1+active%2, 5); factor/2 > (v.state.Replication-1)/2 && v.suitsZones(factor) {
 		add("%d nodes could tolerate the loss of %d, but replication-factor is %d; run CONFIG SET replication-factor %d",
 			active, factor/2, v.state.Replication, factor)
 	}
+	r.Warnings = append(r.Warnings, r.namesakeWarnings()...)
 	var builds []string
-	for i, n := range r.Nodes {
-		if i > 0 && n.Name == r.Nodes[i-1].Name && (i == 1 || n.Name != r.Nodes[i-2].Name) {
-			add("several nodes are named %s; give each a different node-name", n.Name)
-		}
+	for _, n := range r.Nodes {
 		if n.MappingsMax > 0 && n.Mappings >= n.MappingsMax/2 {
 			add("the files of node %s take %d of the %d memory mappings that its kernel allows, and the node stops at that limit; "+
-				"raise vm.max_map_count on its machine (see docs/operations/sizing.md)", n.Name, n.Mappings, n.MappingsMax)
+				"raise vm.max_map_count on its machine (see docs/operations/sizing.md)", n.DisplayName(), n.Mappings, n.MappingsMax)
 		}
 		if n.Up && n.LogVolume != nil && n.LogVolume.Full {
-			add("the log volume of %s is full, with %d bytes free; enlarge it (see docs/operations/log-volume.md)", n.Name, n.LogVolume.FreeBytes)
+			add("the log volume of %s is full, with %d bytes free; enlarge it (see docs/operations/log-volume.md)", n.DisplayName(), n.LogVolume.FreeBytes)
 		}
 		if n.Up && n.LogBlocked {
-			add("%s drops log lines, including audit entries; restart the program that reads its standard error", n.Name)
+			add("%s drops log lines, including audit entries; restart the program that reads its standard error", n.DisplayName())
 		}
 		if n.Up && len(n.HangingFiles) > 0 {
-			add("%s cannot finish reading %s, and uses the previous content; check the file system", n.Name, text.List(n.HangingFiles))
+			add("%s cannot finish reading %s, and uses the previous content; check the file system", n.DisplayName(), text.List(n.HangingFiles))
 		}
 		if n.Up && n.Build != "" && !slices.Contains(builds, n.Build) {
 			builds = append(builds, n.Build)
@@ -345,7 +352,7 @@ func (v *view) operations(r *Report) []string {
 	all := []string{}
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Up && n.StopReason != "" {
-			all = append(all, n.Name+" waits to stop: "+n.StopReason)
+			all = append(all, n.DisplayName()+" waits to stop: "+n.StopReason)
 		}
 	}
 	for _, p := range r.Replacements {

@@ -55,6 +55,25 @@ func (v *view) stop(ids ...string) {
 	}
 }
 
+func (v *view) fill(id string) {
+	v.nodes[id].WritesRefused = true
+	for _, g := range v.groups {
+		g.Voters[voterIndex(g.Voters, id)].DiskFull = true
+	}
+}
+
+// kahuna rollout waits while a partition is under-replicated.
+func TestFullDiskIsNoReplica(t *testing.T) {
+	v := healthyView(t, 3)
+	for i := range v.state.Nodes {
+		v.state.Nodes[i].Zone = fmt.Sprint(i)
+	}
+	v.fill("n2")
+	if r := v.evaluate(); !r.Partitions[1].UnderReplicated || r.ZoneTolerance.Tolerant {
+		t.Errorf("got %+v and %+v", r.Partitions[1], r.ZoneTolerance)
+	}
+}
+
 func (v *view) setClockOffset(id string, milli int64) { v.nodes[id].ClockOffsetMilli = &milli }
 
 func TestVerdict(t *testing.T) {
@@ -72,7 +91,9 @@ func TestVerdict(t *testing.T) {
 		{"node down", 3, func(v *view) { v.stop("n3") }, "degraded: 1 of 3 nodes down: n3", 0, ""},
 		{"replica behind", 3, func(v *view) { v.groups[2].Voters[1].CaughtUp = false },
 			"degraded: partition 2 has a replica that is catching up on n2", 0, ""},
-		{"follower's disk full", 3, func(v *view) { v.nodes["n2"].WritesRefused = true }, "degraded: the disk is nearly full on n2", 1, ""},
+		{"follower's disk full", 3, func(v *view) { v.fill("n2") }, "degraded: the disk is nearly full on n2", 0, ""},
+		{"no progress", 3, func(v *view) { v.groups[2].Stuck = true },
+			"unavailable: partition 2 commits nothing: writes wait at its leader n1, with 3 of 3 replicas reachable", 0, ""},
 		{"leader's disk full", 1, func(v *view) { v.nodes["n1"].WritesRefused = true },
 			"unavailable: partition 1 refuses writes: the disk of its leader n1 is nearly full; 1 other partition also unavailable", 0, "single"},
 		{"leader without a majority", 3, func(v *view) { v.stop("n2", "n3") },

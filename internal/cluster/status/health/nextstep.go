@@ -11,7 +11,8 @@ import (
 // docs/operations/runbook.md.
 func (r *Report) NextStep() string {
 	down := strings.Join(r.NodesDown(), ", ")
-	drained := nodesWhere(r, func(n *Node) bool { return n.Status == placement.Draining.String() })
+	drained := r.firstWhere(func(n *Node) bool { return n.Status == placement.Draining.String() })
+	unreachable := r.firstWhere(func(n *Node) bool { return n.UnreachableAt != "" })
 	lacksNodes := len(r.PartitionsWith(Degraded)) > 0 && r.CaughtUp
 	switch {
 	case r.Verdict == Healthy:
@@ -22,6 +23,9 @@ func (r *Report) NextStep() string {
 	case len(r.SecretMismatches) > 0: // It is also why nodes are down or links are broken.
 		return "Give all nodes the same cluster-secret-file, which takes effect without a restart. Restart no node until then " +
 			"(runbook: KahunaSecretsDiffer)."
+	case unreachable != nil:
+		return "Correct the advertise-host of " + unreachable.DisplayName() + " and restart it, or open the firewall: the node is running, " +
+			"but the others cannot reach it at " + unreachable.UnreachableAt + ", which it advertises (runbook: KahunaNodeDown)."
 	case r.Verdict == Unavailable && down != "":
 		return "Start " + down + ", or repair the network; no data is lost while the disks survive. " +
 			"If they are gone, use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
@@ -31,10 +35,11 @@ func (r *Report) NextStep() string {
 		return "Several disks were replaced. If this lasts, a majority of some partition's disks is gone: " +
 			"use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
 	case r.Verdict == Unavailable:
-		return "An election takes a few seconds. If this lasts, read the logs of the nodes and check the network between them " +
+		return "An election takes a few seconds. If this lasts, read the logs of the nodes, and check their disks and the network between them " +
 			"(runbook: KahunaUnavailable)."
 	case down != "" && !lacksNodes: // With lacksNodes, only drained nodes can be down.
-		return "Restart " + down + ", or replace what will not return and remove it with NODE LEAVE. " +
+		first := r.firstWhere(func(n *Node) bool { return !n.Up && !n.Replaced })
+		return "Restart " + down + ". If " + first.DisplayName() + " will not return, replace it and run NODE LEAVE " + first.argument() + " afterwards. " +
 			"Do not stop another node meanwhile (runbook: KahunaNodeDown)."
 	case len(r.BrokenLinks) > 0:
 		l := r.BrokenLinks[0]
@@ -48,8 +53,8 @@ func (r *Report) NextStep() string {
 			"the leaderships meanwhile, so keep them running (runbook: KahunaSlowNode)."
 	case len(r.Replacements) > 0:
 		return "Wait for the copies before you stop a node. A higher copy-bytes-per-second speeds them up (runbook: KahunaDiskReplaced)."
-	case lacksNodes && len(drained) > 0:
-		return "When " + drained[0] + " runs again after its maintenance, end the drain with NODE DRAIN " + drained[0] + " OFF, or add a node. " +
+	case lacksNodes && drained != nil:
+		return "When " + drained.DisplayName() + " runs again after its maintenance, end the drain with NODE DRAIN " + drained.argument() + " OFF, or add a node. " +
 			"Do not stop another node meanwhile (runbook: KahunaUnderReplicated)."
 	case lacksNodes:
 		return "Add a node, or lower the number of replicas with CONFIG SET replication-factor (runbook: KahunaUnderReplicated)."

@@ -41,3 +41,43 @@ func TestEndOfADrainIsAdvised(t *testing.T) {
 		}
 	}
 }
+
+func TestWrongAddressIsNamed(t *testing.T) {
+	v := healthyView(t, 3)
+	v.stop("n3")
+	r := v.evaluate()
+	r.addUnreachableCallers(map[string]string{"n2": "returned:1"})
+	if step := r.NextStep(); !strings.HasPrefix(step, "Restart n3") {
+		t.Errorf("for a silent node, the next step is %q", step)
+	}
+	r.addUnreachableCallers(map[string]string{"n3": "wrong:1"})
+	r.addUnreachableCallers(nil)
+	if step := r.NextStep(); !strings.Contains(step, "advertise-host of n3") || !strings.Contains(step, "wrong:1") {
+		t.Errorf("for a node that calls, the next step is %q", step)
+	}
+}
+
+func TestNamesakesAreToldApart(t *testing.T) {
+	v := healthyView(t, 3)
+	v.addNode("n4", true)
+	for i, name := range []string{"a b", "web", "db", "db"} {
+		v.state.Nodes[i].Name, v.state.Nodes[i].ClientAddr = name, v.state.Nodes[i].ID+":6379"
+	}
+	v.state, v.sharedNames = markNamesakes(v.state)
+	v.stop("n3")
+	v.dead = map[string]bool{"n3": true}
+	r := v.evaluate()
+	all := strings.Join(append(r.Warnings, r.Reason, r.NextStep()), "\n")
+	for want, count := range map[string]int{"nodes down: db (n3)": 1, "NODE LEAVE n3": 2, "n3 at n3:6379 is down; n4 at n4:6379 is up": 1} {
+		if strings.Count(all, want) != count {
+			t.Errorf("want %q %d times in\n%s", want, count, all)
+		}
+	}
+	var got []string
+	for _, n := range r.Nodes {
+		got = append(got, n.Name+"|"+n.DisplayName()+"|"+n.argument())
+	}
+	if strings.Join(got, ", ") != "a b|a b|n1, db|db (n3)|n3, db|db (n4)|n4, web|web|web" {
+		t.Errorf("the nodes are %q", got)
+	}
+}

@@ -91,14 +91,18 @@ type Report struct {
 
 // Node describes a member of the cluster.
 type Node struct {
-	ID      string `json:"id"`
-	Name    string `json:"name"`
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Label is the name with the beginning of the ID if another member has the same name, and otherwise "".
+	Label   string `json:"label,omitempty"`
 	Zone    string `json:"zone"`
 	Address string `json:"address"`
 	Status  string `json:"status"` // active, draining or leaving
 	Up      bool   `json:"up"`
 	// Replaced is set if another member has taken over the peer address, usually with an empty disk.
 	Replaced bool `json:"replaced,omitempty"`
+	// UnreachableAt is the peer address that a node advertises, if it counts as down although it calls other nodes.
+	UnreachableAt string `json:"unreachable_at,omitempty"`
 	// Drained is set if a draining node may be stopped. It can still hold replicas that no other node could take.
 	Drained bool `json:"drained,omitempty"`
 	// GroupsLeft is the number of groups that still need a draining or leaving node.
@@ -159,7 +163,7 @@ type Partition struct {
 	LastSlot  int      `json:"last_slot"`
 	Leader    string   `json:"leader"` // "" if there is none
 	Replicas  []string `json:"replicas"`
-	// UnderReplicated is set if a replica is missing, unreachable or catching up.
+	// UnderReplicated is set if a replica is missing, unreachable, catching up or on a full disk.
 	UnderReplicated bool    `json:"under_replicated"`
 	Bytes           uint64  `json:"bytes"`
 	OpsPerSec       uint64  `json:"operations_per_second"`

@@ -129,7 +129,9 @@ func (v *view) checkStop(self string, peers map[string]stopState) (helps bool, r
 		}
 		var lacking []string
 		for _, voter := range voters {
-			if voter.Node != self && (!voter.CaughtUp || peers[voter.Node] == stopClaimed) {
+			// If this node's disk is full too, the group gains no room from it, and the stop may serve to enlarge the disk.
+			replaces := voter.Dependable() || voter.CaughtUp && voters[voterIndex(voters, self)].DiskFull
+			if voter.Node != self && (!replaces || peers[voter.Node] == stopClaimed) {
 				lacking = append(lacking, voter.Node)
 			}
 		}
@@ -152,7 +154,7 @@ func (v *view) describeLack(voters int, lacking []string) string {
 	case len(lacking) == 1 && v.replaced(lacking[0]):
 		return "its replica on the replaced disk of " + v.state.DisplayName(successor(v.state, lacking[0])) + " is not restored yet"
 	}
-	return "down, stopping or not known to have caught up: " + text.List(v.names(lacking))
+	return "down, stopping, short of disk space or not known to have caught up: " + text.List(v.names(lacking))
 }
 
 // attainable returns how many voters the i-th group will have with the current nodes.

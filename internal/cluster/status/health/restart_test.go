@@ -9,7 +9,7 @@ import (
 )
 
 // restartView returns a view with one group, which has a voter for each letter: u is up, b is behind,
-// d is down, w waits to stop, and s is stopping. The voters are named "0", "1" and so on.
+// f is full, d is down, w waits to stop, and s is stopping. The voters are named "0", "1" and so on.
 func restartView(letters string, led bool) (*view, map[string]stopState) {
 	v := &view{state: &placement.State{}, groups: make([]nodestatus.Group, 1), nodes: map[string]*Node{}}
 	peers := map[string]stopState{}
@@ -19,7 +19,7 @@ func restartView(letters string, led bool) (*view, map[string]stopState) {
 		v.state.MetaVoters = append(v.state.MetaVoters, id)
 		if led {
 			v.groups[0].Leader = "0"
-			v.groups[0].Voters = append(v.groups[0].Voters, nodestatus.Voter{Node: id, Reachable: up, CaughtUp: up && letter != 'b'})
+			v.groups[0].Voters = append(v.groups[0].Voters, nodestatus.Voter{Node: id, Reachable: up, CaughtUp: up && letter != 'b', DiskFull: letter == 'f'})
 		}
 		if up && i > 0 {
 			peers[id] = map[rune]stopState{'w': stopWaiting, 's': stopClaimed}[letter]
@@ -38,6 +38,9 @@ func TestCheckStop(t *testing.T) {
 		{"uuw", true, false, false},
 		{"uud", true, true, true},
 		{"uub", true, true, true},
+		{"uuf", true, true, true},
+		{"fuu", true, false, false},
+		{"fff", true, false, false},
 		{"uus", true, true, true},
 		{"uuu", false, true, true},
 		{"udd", false, true, false},

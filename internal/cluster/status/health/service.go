@@ -7,6 +7,7 @@ package health
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -46,6 +47,9 @@ type Deps struct {
 	Users func() []UserTotals
 	// Foreign returns the addresses at which this node has found nodes of other clusters.
 	Foreign func() []string
+	// Callers returns the advertised addresses of the nodes that have sent a request since its previous call, by their
+	// IDs. It may be nil.
+	Callers func() map[string]string
 	// Settings describes the differences between the members' settings. Problems degrade the cluster.
 	Settings func() (problems, warnings []string)
 	// CheckSecret reports whether the node at a peer address accepts this node's cluster secret on a new
@@ -67,6 +71,8 @@ type Service struct {
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
 	stop      stopState
+	// unreachableCallers is the last result of Deps.Callers, without the nodes that this node can reach. It is immutable.
+	unreachableCallers map[string]string
 	// stopReason is why the node waits in AwaitSafeStop, or "" if it does not.
 	stopReason string
 }
@@ -86,9 +92,10 @@ type summary struct {
 	Stop        stopState        `json:",omitempty"`
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
-	SecretRefusedBy []string               `json:",omitempty"`
-	Problems        []string               `json:",omitempty"`
-	Bottlenecks     []placement.Bottleneck `json:",omitempty"`
+	SecretRefusedBy    []string               `json:",omitempty"`
+	Problems           []string               `json:",omitempty"`
+	Bottlenecks        []placement.Bottleneck `json:",omitempty"`
+	UnreachableCallers map[string]string      `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -118,6 +125,10 @@ func (s *Service) Run(ctx context.Context) {
 		traffic, v := s.deps.Traffic(), s.view(s.reachable)
 		s.mu.Lock()
 		now = s.deps.Clock.Wall()
+		if s.deps.Callers != nil {
+			s.unreachableCallers = s.deps.Callers()
+			maps.DeleteFunc(s.unreachableCallers, func(id, _ string) bool { return s.reachable(id) })
+		}
 		s.traffic.add(traffic, now)
 		s.commits.add(s.deps.Commits())
 		s.users.add(s.deps.Users, s.deps.Clock.Mono())
@@ -138,7 +149,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 		own.Commits = s.commits.recent(deps.Commits())
 		own.Users = s.users.recent(deps.Users(), deps.Clock.Mono())
 	}
-	own.Stop = s.stop
+	own.Stop, own.UnreachableCallers = s.stop, s.unreachableCallers
 	if req.Traffic {
 		own.Traffic = slices.Clone(s.traffic.samples)
 	}
@@ -200,7 +211,8 @@ func (s *Service) view(up func(node string) bool) *view {
 	if state == nil || len(state.Ranges) == 0 {
 		return nil
 	}
-	v := &view{state: markReplaced(state), nodes: map[string]*Node{}, dead: map[string]bool{}}
+	v := &view{nodes: map[string]*Node{}, dead: map[string]bool{}}
+	v.state, v.sharedNames = markNamesakes(markReplaced(state))
 	for _, id := range state.Members() {
 		n := &Node{Up: id == s.deps.NodeID || up(id)}
 		if ago, ok := s.deps.Status.LastSeen(id); ok && !n.Up {
@@ -255,6 +267,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), found)
 	for _, node := range summaries {
 		r.addTransactions(node)
+		r.addUnreachableCallers(node.UnreachableCallers)
 	}
 	r.Users = sumUsers(summaries)
 	if traffic {
@@ -299,7 +312,7 @@ func (s *Service) report(v *view, found findings) *Report {
 	v.addBrokenLinks(r, found.links)
 	for _, n := range r.Nodes {
 		for _, problem := range found.problems[n.ID] {
-			r.Degrade(n.Name + " " + problem)
+			r.Degrade(n.DisplayName() + " " + problem)
 		}
 	}
 	r.Warnings = append(r.Warnings, warnings...)

@@ -19,9 +19,9 @@ func (r *Report) describeSlowDisks() string {
 		switch n := &r.Nodes[i]; {
 		case !n.Up || !n.SlowDisk:
 		case n.syncsSlowly():
-			slow = append(slow, fmt.Sprintf("%s (a sync takes %s)", n.Name, text.Millis(n.SyncMilli)))
+			slow = append(slow, fmt.Sprintf("%s (a sync takes %s)", n.DisplayName(), text.Millis(n.SyncMilli)))
 		default:
-			slow = append(slow, n.Name+" (within the last minute)")
+			slow = append(slow, n.DisplayName()+" (within the last minute)")
 		}
 	}
 	return "the disk is slow on " + text.List(slow)

@@ -15,6 +15,7 @@ type Group struct {
 	Leader string // "" if no reachable node leads the group; the fields below are then zero
 	Term   uint64
 	Voters []Voter
+	Stuck  bool // see placement.ReplicaReport
 
 	Bytes, OpsPerSec uint64
 }
@@ -24,12 +25,17 @@ type Voter struct {
 	Node      string
 	Reachable bool
 	CaughtUp  bool   // implies Reachable
+	DiskFull  bool   // its node refuses writes, and stops replicating if the disk fills further
 	Lag       uint64 // entries that only the leader has applied; 0 if CaughtUp
 }
+
+// Dependable reports whether the group can go on committing with this voter in its quorum.
+func (v Voter) Dependable() bool { return v.CaughtUp && !v.DiskFull }
 
 // Groups returns the meta group, followed by the partitions in the order of s.Ranges. It combines
 // this node's own polls with the last Summary, and does not block.
 func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool) []Group {
+	m.Refresh(false) // A single node has no peer whose polls would do that.
 	// The survey needs this long to reach every node.
 	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(s.Members())/surveyNodesMax)*PollInterval
 	summary := m.summary.Load()
@@ -64,8 +70,13 @@ func (m *Monitor) withSummary(own Group, summary *Summary, unreachable func(stri
 		for i := range own.Voters {
 			v := &own.Voters[i]
 			seen, _ := m.cache.get(v.Node)
-			if !v.CaughtUp && !m.polledAfter(v.Node, seen.reported-summaryAgeMax) {
-				v.Lag = g.lagOf(v.Node) // This node has no recent applied index of the voter.
+			if m.polledAfter(v.Node, seen.reported-summaryAgeMax) {
+				continue
+			}
+			summarized := g.voter(v.Node)
+			v.DiskFull = summarized.DiskFull
+			if !v.CaughtUp {
+				v.Lag = summarized.Lag
 			}
 		}
 		return own
@@ -85,12 +96,12 @@ func (m *Monitor) polledAfter(node string, at time.Duration) bool {
 	return node == m.cfg.NodeID || ok && seen.at > at
 }
 
-// lagOf returns the lag of a voter, or 0 if the node is none.
-func (g *Group) lagOf(node string) uint64 {
+// voter returns the voter on a node, or the zero Voter.
+func (g *Group) voter(node string) Voter {
 	if i := slices.IndexFunc(g.Voters, func(v Voter) bool { return v.Node == node }); i >= 0 {
-		return g.Voters[i].Lag
+		return g.Voters[i]
 	}
-	return 0
+	return Voter{}
 }
 
 // leaderReport is the report of a node that claims to lead a group.
@@ -130,12 +141,12 @@ func (m *Monitor) group(id uint32, leader *leaderReport, unreachable func(string
 	if leader == nil {
 		return Group{ID: id}
 	}
-	g := Group{ID: id, Leader: leader.node, Term: leader.Term, Bytes: leader.Bytes, OpsPerSec: leader.OpsPerSec}
+	g := Group{ID: id, Leader: leader.node, Term: leader.Term, Stuck: leader.Stuck, Bytes: leader.Bytes, OpsPerSec: leader.OpsPerSec}
 	for _, member := range leader.Members {
 		if !member.Voter {
 			continue
 		}
-		v := Voter{Node: member.ID, Reachable: member.Live && !unreachable(member.ID)}
+		v := Voter{Node: member.ID, Reachable: member.Live && !unreachable(member.ID), DiskFull: m.Condition(member.ID).DiskFull}
 		v.CaughtUp = v.Reachable && member.CaughtUp
 		if !v.CaughtUp {
 			v.Lag = leader.Applied - min(leader.Applied, m.applied(member.ID, id))
@@ -170,14 +181,22 @@ func (g *Group) Unhealthy() (down, behind []string) {
 
 // FaultTolerance returns how many more voters the group may lose.
 func (g *Group) FaultTolerance() int {
-	down, behind := g.Unhealthy()
-	return max(0, (len(g.Voters)-1)/2-len(down)-len(behind))
+	if g.Stuck {
+		return 0
+	}
+	spare := (len(g.Voters) - 1) / 2
+	for _, v := range g.Voters {
+		if !v.Dependable() {
+			spare--
+		}
+	}
+	return max(0, spare)
 }
 
 // Health evaluates the latest reports of the leaders of all groups. It does not block.
 //
-// tolerance is the largest number of nodes whose loss leaves every group with a quorum of reachable,
-// caught-up voters. It is also 0 if a group has no such quorum now. problem describes a group without
+// tolerance is the largest number of nodes whose loss leaves every group with a quorum of
+// dependable voters. It is also 0 if a group has no such quorum now. problem describes a group without
 // a leader, or a voter that is unreachable or behind. It is nil if there is none.
 func (m *Monitor) Health(s *placement.State) (tolerance int, problem error) {
 	tolerance = math.MaxInt
@@ -194,6 +213,9 @@ func (m *Monitor) Health(s *placement.State) (tolerance int, problem error) {
 func (g *Group) problem(s *placement.State) (err error) {
 	if g.Leader == "" {
 		return fmt.Errorf("partition %d has no leader that this node can reach", g.ID)
+	}
+	if g.Stuck {
+		return fmt.Errorf("partition %d commits nothing", g.ID)
 	}
 	for _, v := range g.Voters {
 		switch {

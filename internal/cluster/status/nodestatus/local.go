@@ -23,6 +23,7 @@ type localStatus struct {
 	seq      uint64
 	stats    nodeStats
 	replicas map[uint32]*localReplica
+	backlogs map[uint32]backlog // of the groups that this node leads
 	windows  []placement.SplitWindow
 	led      ledLoad
 }
@@ -45,6 +46,8 @@ func (m *Monitor) Refresh(force bool) {
 	s.fresh = max(now, 1)
 	open := map[uint32]bool{}
 	s.stats, s.windows, s.led = m.diskStats(), nil, ledLoad{}
+	previous := s.backlogs
+	s.backlogs = make(map[uint32]backlog, len(previous))
 	busy, lasting := m.cfg.Limits.BusyRange()
 	for _, r := range m.cfg.Replicas.All() {
 		open[r.ID()] = true
@@ -52,7 +55,14 @@ func (m *Monitor) Refresh(force bool) {
 		if r.ID() != fsm.Meta {
 			s.led.add(&load)
 		}
-		s.update(m.reportOf(r, &load), now)
+		status := r.Group().Status()
+		report := m.reportOf(r, status, &load)
+		if report.Leads {
+			b := previous[r.ID()]
+			report.Stuck = b.observe(now, &status, m.cfg.Router.Pace().Write())
+			s.backlogs[r.ID()] = b
+		}
+		s.update(report, now)
 		if load.LastSlot > 0 {
 			s.windows = append(s.windows, placement.SplitWindow{Range: r.ID(), First: load.FirstSlot, Last: load.LastSlot})
 		}
@@ -91,8 +101,7 @@ func (m *Monitor) diskStats() (f nodeStats) {
 	return f
 }
 
-func (m *Monitor) reportOf(r *partition.Replica, load *partition.Load) placement.ReplicaReport {
-	status := r.Group().Status()
+func (m *Monitor) reportOf(r *partition.Replica, status raftgroup.Status, load *partition.Load) placement.ReplicaReport {
 	leads := r.Leads()
 	if r.ID() == fsm.Meta && !leads {
 		// Every node is a member of the meta group, and only the leader's report needs to list them all.
@@ -130,7 +139,8 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 }
 
 func similar(a, b *placement.ReplicaReport) bool {
-	return a.Leads == b.Leads && a.Empty == b.Empty && a.Term == b.Term && a.Applied == b.Applied && (a.Measured > 0) == (b.Measured > 0) &&
+	sameState := a.Leads == b.Leads && a.Empty == b.Empty && a.Stuck == b.Stuck
+	return sameState && a.Term == b.Term && a.Applied == b.Applied && (a.Measured > 0) == (b.Measured > 0) &&
 		near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10) && near(a.WritesPerSec, b.WritesPerSec, 10) &&
 		fsm.Compare(a.HalfLoad, b.HalfLoad) == 0 && fsm.Compare(a.HalfSize, b.HalfSize) == 0 && slices.Equal(a.Members, b.Members)
 }

@@ -65,6 +65,25 @@ func (ss samples) caughtUp(reached uint64, polled time.Duration, commit uint64) 
 	return near && reached >= overdue
 }
 
+// stuckAfter is how long a healthy leader on fast disks and links may apply nothing while entries wait. A busy store
+// holds back writes for seconds.
+const stuckAfter = 10 * time.Second
+
+// backlog follows the entries that wait in the log of a leader.
+type backlog struct {
+	standstill
+	stuck bool
+}
+
+// observe reports whether the group is stuck. write is the time for a healthy write. The verdict lasts until the leader
+// applies an entry, although the bytes in flight vary between the attempts to send them.
+func (b *backlog) observe(now time.Duration, status *raftgroup.Status, write time.Duration) bool {
+	waited := b.standstill.observe(now, status.Applied, max(status.Last, status.Storing))
+	allowed := stuckAfter + write + raftgroup.TransferTime(status.SendingBytes)
+	b.stuck = waited > allowed || b.stuck && waited > 0
+	return b.stuck
+}
+
 // history holds the samples of the local replicas.
 type history struct {
 	mu sync.Mutex

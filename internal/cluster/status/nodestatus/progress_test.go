@@ -56,3 +56,30 @@ func TestHistoryIsBounded(t *testing.T) {
 		t.Errorf("the history is %v", ss)
 	}
 }
+
+func TestBacklog(t *testing.T) {
+	const second = time.Second
+	var b backlog
+	for i, step := range []struct {
+		at            time.Duration
+		applied, last uint64
+		write         time.Duration
+		sending       int
+		stuck         bool
+	}{
+		{0, 5, 5, 0, 0, false},
+		{100 * second, 5, 6, 0, 0, false}, // Idle time does not count.
+		{110 * second, 5, 9, 0, 0, false},
+		{115 * second, 5, 9, 5 * second, 0, false},
+		{117 * second, 5, 9, 0, 1 << 20, false},
+		{119 * second, 5, 9, 0, 1 << 20, true},
+		{120 * second, 5, 9, 0, 8 << 20, true},
+		{121 * second, 6, 9, 0, 0, false},
+		{132 * second, 6, 9, 0, 0, true},
+	} {
+		status := raftgroup.Status{Applied: step.applied, Last: step.last, SendingBytes: step.sending}
+		if got := b.observe(step.at, &status, step.write); got != step.stuck {
+			t.Errorf("step %d: stuck is %v", i, got)
+		}
+	}
+}

@@ -71,7 +71,7 @@ func registerList[T any](visit func(listWire, *T)) {
 func (w listWire) report(r *placement.ReplicaReport) {
 	hasLoad := r.Measured > 0
 	codec.Uint(w.Wire, &r.Range)
-	w.packed(0, &r.Leads, &hasLoad, &r.Empty)
+	w.packed(0, &r.Leads, &hasLoad, &r.Empty, &r.Stuck)
 	codec.Uint(w.Wire, &r.Term)
 	codec.Uint(w.Wire, &r.Applied)
 	codec.List(w.Wire, &r.Members, func(m *placement.Member) { w.node(&m.ID, &m.Voter, &m.CaughtUp, &m.Live) })
@@ -99,7 +99,7 @@ func (w listWire) group(g *Group) {
 	codec.Uint(w.Wire, &g.OpsPerSec)
 	codec.List(w.Wire, &g.Voters, func(v *Voter) {
 		w.node(&v.Node)
-		w.packed(0, new(bool), &v.CaughtUp, &v.Reachable) // The lowest bit is unused.
+		w.packed(0, &v.DiskFull, &v.CaughtUp, &v.Reachable, &g.Stuck) // The group has no spare bits of its own.
 		codec.Uint(w.Wire, &v.Lag)
 	})
 }

@@ -31,3 +31,11 @@ func TestWireFormat(t *testing.T) {
 		}},
 	}, "ac02 05 00 02 e807d00f28 0201610162 01 070303f403 02070c e0d403808040280a 05016b d80400 0109")
 }
+
+// A node of the last release ignores these bits.
+func TestWireFormatOfStuckGroups(t *testing.T) {
+	rpctest.Golden(t, statusResponse{version: version{300, 1}, changed: []placement.ReplicaReport{{Range: 7, Leads: true, Stuck: true}}},
+		"ac02 01 00 00 000000 00 01 0709000000 00")
+	rpctest.Golden(t, summaryResponse{changed: []Group{{ID: 7, Leader: "a", Stuck: true, Voters: []Voter{{Node: "a", DiskFull: true}}}}},
+		"00 00 00 00 010161 01 0700000000 01 000900")
+}

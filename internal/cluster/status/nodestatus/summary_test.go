@@ -12,7 +12,7 @@ func TestSummaryWireFormat(t *testing.T) {
 	rpctest.Golden(t, summaryResponse{
 		version: version{300, 5}, full: true, silent: []string{"c"},
 		changed: []Group{
-			{ID: 7, Leader: "a", Term: 3, Bytes: 9, OpsPerSec: 4, Voters: []Voter{{"a", true, true, 0}, {"b", true, false, 8}}},
+			{ID: 7, Leader: "a", Term: 3, Bytes: 9, OpsPerSec: 4, Voters: []Voter{{"a", true, true, false, 0}, {"b", true, false, false, 8}}},
 			{ID: 8},
 		},
 	}, "ac02 05 01 010163 03 0161 0162 00 02 0700030904 02 000600 010408 0802000000 00")

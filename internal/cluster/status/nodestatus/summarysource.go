@@ -89,7 +89,7 @@ func (s *summarySource) update(groups []Group) {
 }
 
 func similarGroups(a, b *Group) bool {
-	return a.Leader == b.Leader && a.Term == b.Term && slices.Equal(a.Voters, b.Voters) &&
+	return a.Leader == b.Leader && a.Term == b.Term && a.Stuck == b.Stuck && slices.Equal(a.Voters, b.Voters) &&
 		near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10)
 }
 

@@ -11,7 +11,7 @@ import (
 type ZoneTolerance struct {
 	// Zones lists the zones of the active nodes and of the voters, sorted. With fewer than two, the other fields are zero.
 	Zones []string `json:"zones"`
-	// Tolerant is set if every group keeps a quorum of reachable, caught-up voters without any one zone.
+	// Tolerant is set if every group keeps a quorum of dependable voters without any one zone.
 	Tolerant bool `json:"tolerant"`
 	// Needed lists the zones without which some group has no such quorum.
 	Needed []string `json:"needed,omitempty"`
@@ -60,7 +60,7 @@ func ZoneToleranceOf(s *placement.State, groups []Group) ZoneTolerance {
 			for _, v := range voters {
 				if other := zoneOf(v.Node); other == zone || other == "" {
 					inside++
-				} else if v.CaughtUp {
+				} else if v.Dependable() {
 					healthyOutside++
 				}
 			}
