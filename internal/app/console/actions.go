@@ -1,8 +1,10 @@
 package console
 
 import (
+	"crypto/rand"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // action is a change that the console makes after a confirmation. Its arguments are in the URL,
@@ -15,21 +17,19 @@ type action struct {
 	Button  string
 	Back    string // the page that offered the action
 	command []string
-	// done returns the key of the notice for the command's reply.
+	// done returns the notice for the command's reply.
 	done func(reply) string
 }
 
-// notices are shown after an action. A URL selects one by its key, so it cannot supply the text.
-var notices = map[string]string{
-	"broken":   "The lock was broken.",
-	"not-held": "The hold had already ended. Nothing was changed.",
-	"draining": "The node is being drained.",
-	"active":   "The drain was cancelled.",
-	"backup":   "The backup was started.",
-}
+// noticeLifetime is how long a notice waits for the browser to follow the redirect.
+const noticeLifetime = time.Minute
 
-// Notice returns the result of the action that led to this page, or "".
-func (r *request) Notice() string { return notices[r.Param("done")] }
+// Notice returns the result of the action that led to this page, or "". It returns each result once.
+func (r *request) Notice() string {
+	stored, _ := r.console.notices.LoadAndDelete(r.Param("done"))
+	notice, _ := stored.(string)
+	return notice
+}
 
 func breakLock(r *request) (*action, error) {
 	name := r.Param("name")
@@ -40,9 +40,9 @@ func breakLock(r *request) (*action, error) {
 		Back: r.Link("/ui/locks/lock", "name", name), command: []string{"LOCKBREAK", name},
 		done: func(removed reply) string {
 			if removed.Int == 0 {
-				return "not-held"
+				return "The hold had already ended. Nothing was changed."
 			}
-			return "broken"
+			return "The lock was broken."
 		},
 	}
 	if r.query.Has("owner") {
@@ -68,12 +68,13 @@ func drainNode(r *request) (*action, error) {
 		a := &action{
 			Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
 			Effect: "The cluster moves the node's leaderships to other nodes, and its replicas to spare nodes, so that it can be stopped.",
-			Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID}, done: func(reply) string { return "draining" },
+			Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID},
+			done: func(reply) string { return "The node is being drained." },
 		}
 		if r.query.Has("off") {
 			a.Title, a.Button = "Cancel the drain of this node?", "Cancel the drain"
 			a.Effect = "The cluster moves replicas and leaderships back to the node."
-			a.command, a.done = append(a.command, "OFF"), func(reply) string { return "active" }
+			a.command, a.done = append(a.command, "OFF"), func(reply) string { return "The drain was cancelled." }
 		} else {
 			a.Warning = report.DrainWarning(n.ID)
 		}
@@ -86,7 +87,7 @@ func startBackup(*request) (*action, error) {
 	return &action{
 		Title: "Start a backup?", Button: "Start the backup",
 		Effect: "The cluster writes a backup to its backup-target now. It is incremental if the target has a full backup to build on.",
-		Back:   "/ui/operations", command: []string{"BACKUP", "NOW"}, done: func(reply) string { return "backup" },
+		Back:   "/ui/operations", command: []string{"BACKUP", "NOW"}, done: func(reply) string { return "The backup was started." },
 	}, nil
 }
 
@@ -100,7 +101,7 @@ func confirm(describe func(*request) (*action, error)) func(*request) (any, erro
 		if !r.May(a.command...) {
 			return nil, &problem{Status: http.StatusForbidden, Title: problems["NOPERM"].Title, Hint: "An administrator can grant it with ACL SETUSER."}
 		}
-		r.Title, r.refresh = a.Title, 0
+		r.Title = a.Title
 		return a, nil
 	}
 }
@@ -120,6 +121,9 @@ func perform(describe func(*request) (*action, error)) func(*request) (any, erro
 		if strings.Contains(a.Back, "?") {
 			separator = "&"
 		}
-		return a, redirect(a.Back + separator + "done=" + a.done(result))
+		id := rand.Text()
+		r.console.notices.Store(id, a.done(result))
+		time.AfterFunc(noticeLifetime, func() { r.console.notices.Delete(id) })
+		return a, redirect(a.Back + separator + "done=" + id)
 	}
 }

@@ -57,6 +57,5 @@ func changesPage(r *request) (any, error) {
 		}
 		list.Follow = now.at(0).Text
 	}
-	r.live()
 	return list, nil
 }

@@ -20,7 +20,6 @@ type conn struct {
 	session *commands.Session
 	memory  *memory.Account
 	w       resp.Writer
-	busy    time.Duration // spent in commands
 }
 
 // run executes commands as one pipeline and returns their replies, which may be errors.
@@ -31,8 +30,6 @@ func (c *conn) run(ctx context.Context, cmds [][]string) ([]reply, error) {
 			requests[i].Args = append(requests[i].Args, []byte(arg))
 		}
 	}
-	began := time.Now()
-	defer func() { c.busy += time.Since(began) }()
 	c.w.Reset()
 	c.w.SetProto(3)
 	c.session.Serve(ctx, requests, &c.w)
@@ -55,19 +52,22 @@ func (r *request) pipeline(cmds ...[]string) ([]reply, error) {
 		return nil, r.scopeErr
 	}
 	if r.conn == nil {
+		o := &r.console.options
+		r.conn = &conn{memory: o.Memory.NewAccount()}
+		local := command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Memory: r.conn.memory}
 		var user *acl.Entry
 		if r.login != nil {
 			user = r.login.user
 		}
-		o := &r.console.options
-		r.conn = &conn{memory: o.Memory.NewAccount()}
-		r.conn.session = o.Commands.OpenLocal(command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Memory: r.conn.memory}, user)
+		r.conn.session = o.Commands.OpenLocal(local, user)
 		if r.DB != 0 {
 			if _, r.scopeErr = r.do("SELECT", strconv.Itoa(r.DB)); r.scopeErr != nil {
 				return nil, r.scopeErr
 			}
 		}
 	}
+	began := time.Now()
+	defer func() { r.busy += time.Since(began) }()
 	return r.conn.run(r.http.Context(), cmds)
 }
 

@@ -55,6 +55,7 @@ type Console struct {
 	options Options
 	logins  *logins
 	rates   rates
+	notices sync.Map      // the results of actions that no page has shown yet, by the parameter "done"
 	slots   chan struct{} // holds one element for each page that is being built
 	routes  http.Handler
 
@@ -172,7 +173,11 @@ func (c *Console) build(r *request, p page) (data any, err error) {
 	}
 	defer r.close()
 	r.scopeErr = r.parseScope()
-	return p.build(r)
+	data, err = p.build(r)
+	if !p.public {
+		r.live()
+	}
+	return data, err
 }
 
 func serveStatic(w http.ResponseWriter, r *http.Request) {

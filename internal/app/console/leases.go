@@ -37,7 +37,6 @@ func leasePage(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.live()
 	d := &leaseDetail{reply: info, Names: names.at(1).list(), Next: names.at(0).Text}
 	for _, n := range d.Names {
 		if n.TextOf("type") == "key" {

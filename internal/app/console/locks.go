@@ -99,9 +99,8 @@ func lockPage(r *request) (any, error) {
 		d.Queue = load(r, reply.list, "LOCKQUEUE", name, "COUNT", rows)
 	}
 	d.Timeline = newTimeline(slices.Concat(d.Holds, d.History), r.shownTime(), d.Older != "")
-	r.live()
 	if d.Holders <= pageRows {
-		r.refresh = min(r.refresh, 2*refreshMin) // The commands' time was mostly spent waiting.
+		r.busy = min(r.busy, 2*refreshMin/refreshFactor) // The commands' time was mostly spent waiting.
 	}
 	return d, nil
 }

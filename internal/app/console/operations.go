@@ -46,7 +46,6 @@ func operationsPage(r *request) (any, error) {
 	if r.scopeErr != nil {
 		return nil, err
 	}
-	r.conn.busy = 0 // The status has its own interval.
 	if err == nil && report.Stale {
 		// These commands would wait for their timeouts.
 		noMajority := &problem{Title: "Not available without a majority"}
@@ -55,9 +54,6 @@ func operationsPage(r *request) (any, error) {
 		o.Backups, o.Holds = load(r, parseBackups, "BACKUP", "STATUS"), load(r, firstRows, "SNAPSHOT", "LIST")
 	}
 	o.Slow, o.Clients = load(r, parseSlowLog, "SLOWLOG", "GET", strconv.Itoa(operationsRows)), load(r, parseClients, "CLIENT", "LIST")
-	forStatus := r.refresh
-	r.live()
-	r.refresh = max(r.refresh, forStatus)
 	return o, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kahuna/internal/app/config"
+	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/op"
 )
 
@@ -22,6 +23,7 @@ type request struct {
 	login   *login // nil for the default user without a password, and on public pages
 	conn    *conn  // nil before the first command
 	refresh time.Duration
+	busy    time.Duration // spent in commands
 	// scopeErr reports an invalid time, or a database that cannot be selected. Every command fails
 	// with it, so that the page still shows its form.
 	scopeErr error
@@ -36,6 +38,8 @@ type request struct {
 	// same moment later.
 	AsOf     string
 	AsOfTime time.Time
+	// Nodes are the cluster's nodes if the page has read the status.
+	Nodes []health.Node
 
 	Data    any
 	Problem *problem
@@ -158,10 +162,10 @@ const (
 	refreshFactor = 120
 )
 
-// live makes the page refresh itself, unless it shows the past. Call it after the last command.
+// live makes the page refresh itself, unless it shows the past.
 func (r *request) live() {
-	if r.AsOf == "" && r.conn != nil {
-		r.refresh = min(max(refreshMin, refreshFactor*r.conn.busy), refreshMax)
+	if r.AsOf == "" {
+		r.refresh = max(r.refresh, min(max(refreshMin, refreshFactor*r.busy), refreshMax))
 	}
 }
 

@@ -69,7 +69,6 @@ func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row f
 			list.Rows = append(list.Rows, row(names[i], info))
 		}
 	}
-	r.live()
 	return list, err
 }
 

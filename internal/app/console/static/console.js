@@ -59,14 +59,17 @@ function extendTail(tail, next) {
 /**
  * Marks the page as out of date, or as current if reason is empty.
  * @param {string} reason
+ * @param {boolean} [failed] whether to say where to look instead
  * @returns {void}
  */
-function markStale(reason) {
+function markStale(reason, failed = false) {
   const banner = document.getElementById("stale");
-  if (!banner) return;
-  const text = reason && `${reason}. The data below is stale. ${document.getElementById("updated")?.textContent ?? ""}`;
-  if (banner.textContent !== text) banner.textContent = text; // A screen reader announces each change.
+  const line = banner?.firstElementChild;
+  if (!banner || !line) return;
+  const text = reason && `${reason}. The data on this page is stale. ${document.getElementById("updated")?.textContent ?? ""}`;
+  if (line.textContent !== text) line.textContent = text; // A screen reader announces each change.
   banner.hidden = !reason;
+  document.getElementById("other-nodes")?.toggleAttribute("hidden", !failed);
   document.body.classList.toggle("stale", Boolean(reason));
 }
 
@@ -79,14 +82,17 @@ async function refresh(live) {
   const tail = document.getElementById("tail");
   const response = await fetch(tail?.dataset.next ?? location.href, { signal: AbortSignal.timeout(fetchTimeout) });
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  const showsProblem = live.firstElementChild?.classList.contains("problem");
-  if (response.redirected || (response.ok && showsProblem)) {
-    location.reload(); // The login has ended, or the cluster has recovered.
+  const next = page.getElementById("live");
+  const showsProblem = live.querySelector(":scope > .problem") !== null;
+  const refused = next !== null && !response.ok && response.status < 500;
+  const recovered = response.ok && showsProblem;
+  const loginChanged = response.ok && !page.querySelector(".account")?.isEqualNode(document.querySelector(".account"));
+  if (refused || recovered || loginChanged) {
+    location.reload();
     return;
   }
-  const next = page.getElementById("live");
   if (!response.ok || !next) {
-    if (!showsProblem) markStale(page.querySelector(".problem h2")?.textContent ?? "This node cannot serve the page");
+    if (!showsProblem) markStale(page.querySelector(".problem h2")?.textContent ?? "This node cannot serve the page", true);
     return;
   }
   const nextTail = page.getElementById("tail");
@@ -101,25 +107,35 @@ async function refresh(live) {
 }
 
 /**
- * Refreshes the page at the interval that the server asks for, unless the page is hidden or paused
- * or the user is selecting text.
+ * Returns why the page must not be refreshed now, or "".
+ * @returns {string}
+ */
+function pauseReason() {
+  if (document.hidden || document.querySelector("#pause[aria-pressed=true]")) return "Updates are paused";
+  return getSelection()?.isCollapsed === false ? "Updates are paused while text is selected" : "";
+}
+
+/** @type {(milliseconds: number) => Promise<void>} */
+const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+/**
+ * Refreshes the page at the interval that the server asks for.
  * @param {HTMLElement} live
  * @returns {Promise<void>}
  */
 async function keepCurrent(live) {
   const pause = document.getElementById("pause");
-  let paused = false;
-  pause?.addEventListener("click", () => {
-    paused = !paused;
-    pause.setAttribute("aria-pressed", String(paused));
-  });
+  pause?.addEventListener("click", () => pause.setAttribute("aria-pressed", String(pause.ariaPressed !== "true")));
   let delay = 1500;
   while (Number(live.dataset.refresh) > 0) {
     // The delay grows gradually, so that one slow response does not stop the updates for long.
     delay = Math.min(Number(live.dataset.refresh), 3 * delay);
-    await new Promise((resolve) => setTimeout(resolve, delay));
-    if (paused || document.hidden || getSelection()?.isCollapsed === false) continue;
-    await refresh(live).catch(() => markStale("This node does not respond"));
+    await sleep(delay);
+    while (pauseReason()) {
+      markStale(pauseReason());
+      await sleep(200);
+    }
+    await refresh(live).catch(() => markStale("This node does not respond", true));
   }
 }
 
