@@ -37,7 +37,10 @@ func (r *request) admit(public bool) error {
 	}
 	r.login = r.console.logins.find(r.http, r.Now)
 	r.CSRF = r.console.logins.formToken(r.login)
-	if r.http.Method == http.MethodPost && !hmac.Equal([]byte(r.http.PostForm.Get("csrf")), []byte(r.CSRF)) {
+	hasToken := hmac.Equal([]byte(r.http.PostForm.Get("csrf")), []byte(r.CSRF))
+	// A tab from an earlier login can still log in and out. CrossOriginProtection has checked the origin.
+	needsToken := !public || r.http.Header.Get("Origin") == ""
+	if r.http.Method == http.MethodPost && needsToken && !hasToken {
 		return &problem{Status: http.StatusForbidden, Title: "The form has expired",
 			Hint: "Nothing was changed. Go back, reload the page and submit the form again."}
 	}
