@@ -112,7 +112,9 @@ const errAfterUncertain = "TRYAGAIN the outcome of an earlier command in the pip
 
 // noteError observes every error reply.
 func (s *Session) noteError(text string) {
-	s.h.Stats.Errors.Record(text)
+	if !s.Conn.Quiet {
+		s.h.Stats.Errors.Record(text)
+	}
 	s.txn.noteError(text)
 	s.inDoubt = s.inDoubt || strings.HasPrefix(text, "UNCERTAIN ")
 }

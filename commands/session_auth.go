@@ -121,7 +121,9 @@ func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 		return ""
 	}
 	a.s.noteRefusal(row, args)
-	a.logPermissionDenied(why, a.logContext(), row, args[at])
+	if !a.s.Conn.Quiet {
+		a.logPermissionDenied(why, a.logContext(), row, args[at])
+	}
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
 }
 

@@ -102,6 +102,8 @@ type Conn struct {
 	Cluster bool
 	// Unmetered keeps the commands out of the command statistics and the slow log.
 	Unmetered bool
+	// Quiet keeps errors out of the statistics, and denied commands out of ACL LOG and the audit log.
+	Quiet bool
 	// Memory is the account for results, replies and transactions. It may be nil.
 	Memory *memory.Account
 	// Kill, if not nil, closes the connection from another goroutine. It must not block.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -54,7 +55,8 @@ func (r *request) pipeline(cmds ...[]string) ([]reply, error) {
 	if r.conn == nil {
 		o := &r.console.options
 		r.conn = &conn{memory: o.Memory.NewAccount()}
-		local := command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Memory: r.conn.memory}
+		// A page tries the commands that it could use, and repeats them with each update. Only logins and actions are logged.
+		local := command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Quiet: r.http.Method != http.MethodPost, Memory: r.conn.memory}
 		var user *acl.Entry
 		if r.login != nil {
 			user = r.login.user
