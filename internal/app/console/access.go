@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kahuna/internal/app/admin"
+	"kahuna/internal/base/glob"
 	"kahuna/internal/redis/acl"
 )
 
@@ -55,14 +56,46 @@ func (r *request) admit(public bool) error {
 	return nil
 }
 
-// May reports whether the user has permission for a command.
-func (r *request) May(args ...string) bool {
-	commands := r.console.options.Commands
-	user := commands.Auth().Users.Default()
+// user returns the user as whom the request runs its commands.
+func (r *request) user() *acl.Entry {
 	if r.login != nil {
-		user = r.login.user
+		return r.login.user
 	}
-	return commands.Permits(user, args)
+	return r.console.options.Commands.Auth().Users.Default()
+}
+
+// May reports whether the user has permission for a command.
+func (r *request) May(args ...string) bool { return r.console.options.Commands.Permits(r.user(), args) }
+
+// Restricted reports whether there are names that the user may not read.
+func (r *request) Restricted() bool { return !r.user().User().MayReadAll(nil) }
+
+// Administers reports whether the user sees the leases and snapshot holds of other users.
+func (r *request) Administers() bool { return r.May("BACKUP", "TO", "path") }
+
+// Readable returns the patterns of the names that the user may read, each with its literal prefix.
+func (r *request) Readable() (all []folder) {
+	user := r.user().User()
+	if user == nil {
+		return nil
+	}
+	own, selectors := user.Rights()
+	for _, rights := range slices.Insert(selectors, 0, own) {
+		for rule := range strings.FieldsSeq(rights.Keys) {
+			if access, pattern, _ := strings.Cut(rule, "~"); access != "%W" {
+				all = append(all, folder{pattern, string(glob.Prefix([]byte(pattern)))})
+			}
+		}
+	}
+	return all
+}
+
+// prefix returns the parameter "prefix". Without it, a user with one pattern starts at that pattern's prefix.
+func (r *request) prefix() string {
+	if readable := r.Readable(); r.Param("prefix") == "" && len(readable) == 1 {
+		return readable[0].Prefix
+	}
+	return r.Param("prefix")
 }
 
 // navItem is a link of the navigation.

@@ -99,7 +99,7 @@ func confirm(describe func(*request) (*action, error)) func(*request) (any, erro
 			return nil, err
 		}
 		if !r.May(a.command...) {
-			return nil, &problem{Status: http.StatusForbidden, Title: problems["NOPERM"].Title, Hint: "An administrator can grant it with ACL SETUSER."}
+			return nil, &problem{Status: http.StatusForbidden, Title: problems["NOPERM"].Title, Hint: problems["NOPERM"].Hint}
 		}
 		r.Title = a.Title
 		return a, nil

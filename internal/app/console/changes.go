@@ -33,7 +33,7 @@ type change struct {
 // Otherwise the script fetches it again with "follow" and adds the new rows.
 func changesPage(r *request) (any, error) {
 	r.Title, r.AsOf = "Changes", ""
-	list := &changeList{Prefix: r.Param("prefix"), Paused: r.Param("since") != ""}
+	list := &changeList{Prefix: r.prefix(), Paused: r.Param("since") != ""}
 	page, err := r.do("KCHANGES", list.Prefix, "SINCE", cmp.Or(r.Param("since"), r.Param("follow"), tailStart), "COUNT", strconv.Itoa(pageRows))
 	if err != nil {
 		return list, err

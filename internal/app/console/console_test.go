@@ -96,6 +96,7 @@ func TestLinesAreCutWithinBinaryData(t *testing.T) {
 type testPage struct{ *request }
 
 func (testPage) May(...string) bool { return false }
+func (testPage) Administers() bool  { return false }
 
 func TestPagesNameTheSentinelMaster(t *testing.T) {
 	for master, tags := range map[string]int{"": 0, "a": 1, "twin": 0} {

@@ -45,11 +45,17 @@ func (k *keyRow) Size() string {
 
 func keysPage(r *request) (any, error) {
 	r.Title = "Keys"
-	list := &keyList{Prefix: r.Param("prefix"), Path: folders(r.Param("prefix"))}
+	list := &keyList{Prefix: r.prefix()}
+	if r.Param("q") != "" {
+		list.Prefix = r.Param("prefix") // A search can include the user's own prefix.
+	}
+	list.Path = folders(list.Prefix)
+	// SCAN omits the names that the user may not read, where KPREFIX fails.
+	browses := r.Param("q") == "" && (r.May("KPREFIX", list.Prefix) || !r.May("SCAN", "0"))
 	described, err := r.beginAsOf()
 	switch {
 	case err != nil:
-	case r.Param("q") == "":
+	case browses:
 		err = r.browse(list, !described)
 	case !described:
 		err = &problem{Status: problems["NOPERM"].Status, Title: "Searching the past needs permission for BEGIN"}

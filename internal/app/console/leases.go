@@ -22,6 +22,10 @@ func leasePage(r *request) (any, error) {
 	id := r.Param("id")
 	r.Title, r.AsOf = "Lease "+id, ""
 	info, err := r.do("LEASE", "INFO", id, "NOCOUNTS")
+	if deniesName(err) {
+		return nil, &problem{Status: http.StatusForbidden, Title: "The lease belongs to another user",
+			Hint: "Only that user and those who may run BACKUP TO can see it."}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -51,9 +51,14 @@ func operationsPage(r *request) (any, error) {
 		noMajority := &problem{Title: "Not available without a majority"}
 		o.Backups.Problem, o.Holds.Problem = noMajority, noMajority
 	} else {
-		o.Backups, o.Holds = load(r, parseBackups, "BACKUP", "STATUS"), load(r, firstRows, "SNAPSHOT", "LIST")
+		o.Backups, o.Holds = load(r, parseBackups, "BACKUP", "STATUS"), load(r, reply.list, "SNAPSHOT", "LIST")
 	}
-	o.Slow, o.Clients = load(r, parseSlowLog, "SLOWLOG", "GET", strconv.Itoa(operationsRows)), load(r, parseClients, "CLIENT", "LIST")
+	// SLOWLOG GET would return the user's own commands, which can have names that the user may not read.
+	o.Slow.Problem = &problem{Title: "Only a user who may read all names can see the slow log"}
+	if !r.Restricted() {
+		o.Slow = load(r, parseSlowLog, "SLOWLOG", "GET", strconv.Itoa(operationsRows))
+	}
+	o.Clients = load(r, parseClients, "CLIENT", "LIST")
 	return o, nil
 }
 
@@ -65,8 +70,6 @@ type backups struct {
 }
 
 func parseBackups(r reply) backups { return backups{r, r.TextOf("target"), r.field("recent").list()} }
-
-func firstRows(r reply) []reply { return firstN(r.list(), pageRows) }
 
 type slowCommand struct {
 	At              time.Time

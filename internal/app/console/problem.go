@@ -34,7 +34,7 @@ var unavailable = problem{
 // problems maps the prefixes of error replies.
 var problems = map[string]problem{
 	"NOPERM": {Status: http.StatusForbidden, Title: "You do not have permission for this",
-		Hint: "If your rights cover only some names, enter their prefix. An administrator can grant more with ACL SETUSER."},
+		Hint: "An administrator can grant it with ACL SETUSER."},
 	"NOAUTH":      {Status: http.StatusUnauthorized, Title: "Your login has ended", Hint: "Reload the page to log in again."},
 	"WRONGPASS":   {Status: http.StatusUnauthorized, Title: "The user name or password is wrong, or the user is disabled"},
 	"CLUSTERDOWN": unavailable,

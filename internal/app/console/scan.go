@@ -44,6 +44,8 @@ func (r *request) scan(pattern string, command ...string) (names []string, next 
 type listing[T any] struct {
 	Rows []T
 	Next string
+	// Denied counts the names that the user may read, but not with the command that describes them.
+	Denied int
 }
 
 // listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
@@ -63,6 +65,7 @@ func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row f
 	for i, info := range replies {
 		switch err := info.err(); {
 		case deniesName(err):
+			list.Denied++
 		case err != nil:
 			return list, err
 		case !info.Nil():
