@@ -335,8 +335,8 @@ func TestLargerValuesAreComparedOnRequest(t *testing.T) {
 	v := start(t).visit()
 	v.do("SET", "k", "removed-line\n"+strings.Repeat("x\n", 20_000))
 	v.do("SET", "k", strings.Repeat("x\n", 20_000))
-	v.expect("/ui/keys/key?name=k", 200, "Compare larger values", "!removed-line")
-	v.expect("/ui/keys/key?name=k&large=1", 200, "!Compare larger values", "removed-line")
+	v.expect("/ui/keys/key?name=k", 200, "Compare in full", "!removed-line")
+	v.expect("/ui/keys/key?name=k&large=1", 200, "!Compare in full", "removed-line")
 }
 
 func TestLeasePageCountsItsOwnNames(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -41,9 +40,7 @@ func changesPage(r *request) (any, error) {
 	entries := page.at(1).list()
 	for _, e := range firstN(entries, 4*pageRows) { // One transaction can be far larger than a page.
 		c := change{Time: timeOf(e.at(0).Int), Key: e.at(1).Text, Revision: e.at(2).Int, HasValue: len(e.Parts) > 3}
-		if c.Deleted, c.Value = c.HasValue && e.at(3).Nil(), e.at(3).Text; len(e.at(3).Parts) > 0 {
-			c.Value = strings.Join(firstN(wholeLines(e.at(3)), briefBytes), ", ")
-		}
+		c.Deleted, c.Value = c.HasValue && e.at(3).Nil(), wholeText(e.at(3))
 		list.Changes = append(list.Changes, c)
 	}
 	slices.Reverse(list.Changes)

@@ -85,13 +85,6 @@ func TestRates(t *testing.T) {
 	}
 }
 
-func TestLinesAreCutWithinBinaryData(t *testing.T) {
-	got := showLines([]string{strings.Repeat("x", 2*stringPageBytes-2), "\x80\x80\x80"})
-	if !strings.HasSuffix(string(got), "x\n…\n(The rest is not shown.)") {
-		t.Errorf("the lines end with %q", got[len(got)-50:])
-	}
-}
-
 // testPage stands in for the request of a user who may run no action.
 type testPage struct{ *request }
 

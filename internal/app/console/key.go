@@ -1,10 +1,15 @@
 package console
 
 import (
-	"slices"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/aymanbagabas/go-udiff"
 )
@@ -12,7 +17,7 @@ import (
 const (
 	// versionsShown is the number of versions on a page.
 	versionsShown = 10
-	// diffLinesMax limits the lines that the page shows of one difference.
+	// diffLinesMax limits the lines of one difference, unless the user asks for all.
 	diffLinesMax = 60
 	// Values of up to diffBytesUsual are compared with each update of the page, and up to diffBytesMax on request.
 	diffBytesUsual = 32 << 10
@@ -26,8 +31,6 @@ type keyDetail struct {
 	Value   value
 	History section[[]version]
 	Older   int64 // the parameter "before" of the next page of versions, or 0
-	// OffersLarge is set if the parameter "large" may compare more versions.
-	OffersLarge bool
 }
 
 // version is a revision of a key with its difference to the one before.
@@ -36,12 +39,14 @@ type version struct {
 	Time                time.Time
 	Change              string
 	Diff                []diffLine
-	Note                string // why Diff is empty or incomplete
+	Note                string // what Diff does not show
+	Partial             bool   // the parameter "large" may show more
 }
 
 type diffLine struct {
 	Kind string // added, removed, same or gap
 	Text string
+	HTML template.HTML
 }
 
 func keyPage(r *request) (any, error) {
@@ -62,31 +67,28 @@ func keyPage(r *request) (any, error) {
 	if err != nil {
 		return d, err
 	}
-	for i := range d.History.Value {
-		if v := &d.History.Value[i]; d.Type == "stream" && v.Note == sameValueNote {
-			v.Note = "The entries are the same as before. A consumer group or the metadata of the stream changed."
-		}
-	}
 	if t, known := valueTypes[d.Type]; known {
 		d.Exists, d.Value.Columns = true, t.columns
 		return d, t.read(r, d.keyRow, &d.Value)
 	}
 	whole, err := r.do(r.withAsOf("KGET", name)...)
-	if err == nil {
-		d.Exists, d.Value.Lines = !whole.Nil(), wholeLines(whole)
-	}
+	text := wholeText(whole)
+	from := min(r.number("skip"), len(text))
+	d.Exists = !whole.Nil()
+	d.Value.setText(text[from:], from)
 	return d, err
 }
 
 // readHistory returns an error only if it would affect the value too.
 func (r *request) readHistory(d *keyDetail) error {
-	bytesMax := diffBytesUsual
-	if r.Param("large") != "" {
-		bytesMax = diffBytesMax
+	large := r.Param("large") != ""
+	bytesMax, shown := diffBytesUsual, versionsShown
+	if large {
+		bytesMax, shown = diffBytesMax, 1
 	}
 	// The last version of a reply is only compared with. Below cluster version 10, the server refuses MAXBYTES,
 	// and large values need a smaller page.
-	for attempt, count := range []int{versionsShown + 1, versionsShown + 1, 2} {
+	for attempt, count := range []int{shown + 1, shown + 1, 2} {
 		args := []string{"KHISTORY", d.Name, "COUNT", strconv.Itoa(count)}
 		if attempt == 0 {
 			args = append(args, "MAXBYTES", strconv.Itoa(bytesMax))
@@ -98,9 +100,8 @@ func (r *request) readHistory(d *keyDetail) error {
 		if d.History.Problem = problemOf(err); err == nil {
 			versions := history.list()
 			for i, v := range firstN(versions, count-1) {
-				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1)))
+				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1), large))
 			}
-			d.OffersLarge = attempt == 0 && bytesMax < diffBytesMax && slices.ContainsFunc(versions, func(v reply) bool { return !hasValue(v) })
 			if len(versions) == count {
 				d.Older = versions[count-2].at(0).Int
 			}
@@ -113,44 +114,68 @@ func (r *request) readHistory(d *keyDetail) error {
 	return nil
 }
 
-const sameValueNote = "The value is the same as before."
+// Next returns the number of the following revision.
+func (v version) Next() int64 { return v.Revision + 1 }
 
 // hasValue reports whether an entry of KHISTORY includes its value, which is nil for a deletion.
 func hasValue(entry reply) bool { return len(entry.Parts) > 2 }
 
 // newVersion compares two entries of KHISTORY. older is nil if there is none.
-func newVersion(entry, older reply) version {
+func newVersion(entry, older reply, large bool) version {
 	v := version{Revision: entry.at(0).Int, Timestamp: entry.at(1).Int, Time: timeOf(entry.at(1).Int), Change: "changed"}
+	before, after := older.at(2), entry.at(2)
 	switch {
-	case hasValue(entry) && entry.at(2).Nil():
+	case hasValue(entry) && after.Nil():
 		v.Change = "deleted"
-	case v.Revision == 1 || hasValue(older) && older.at(2).Nil():
+	case v.Revision == 1 || hasValue(older) && before.Nil():
 		v.Change = "created"
 	case !hasValue(older):
 		v.Note = "The previous value is too large or not available, so the whole value is shown."
 	}
-	if !hasValue(entry) {
-		v.Note = "The value is too large to compare here, or was written with NOREV."
-		return v
+	v.Partial = !large && !older.Nil() && !hasValue(older)
+	from, to := comparedTexts(before, after)
+	switch {
+	case !hasValue(entry) || max(len(from), len(to)) > diffBytesMax:
+		v.Note, v.Partial = "The value is too large to compare here, or was written with NOREV.", !large
+	case from == "" || to == "":
+		v.Diff = diff(from, to)
+	case typeOf(before) != typeOf(after):
+		v.Note = "The type changed from " + typeOf(before) + " to " + typeOf(after) + "."
+		v.Diff = append(diff(from, ""), diff("", to)...)
+	case from != to:
+		v.Diff = diff(from, to)
+	case typeOf(after) == "stream":
+		v.Note = "The entries are the same as before. A consumer group or the metadata of the stream changed."
+	default:
+		v.Note = "The value is the same as before."
 	}
-	before, after := joinLines(wholeLines(older.at(2))), joinLines(wholeLines(entry.at(2)))
-	if max(len(before), len(after)) > diffBytesMax {
-		v.Note = "The value is too large to compare here."
-		return v
-	}
-	if v.Diff = diff(before, after); len(v.Diff) > diffLinesMax {
-		v.Diff, v.Note = v.Diff[:diffLinesMax], formatNumber(len(v.Diff)-diffLinesMax)+" more lines are not shown."
-	} else if len(v.Diff) == 0 && v.Change == "changed" {
-		v.Note = sameValueNote
+	if hidden := len(v.Diff) - diffLinesMax; hidden > 0 && !large {
+		v.Diff, v.Partial = v.Diff[:diffLinesMax], true
+		v.Note += " " + formatNumber(hidden) + " more lines are not shown."
 	}
 	return v
 }
 
-func joinLines(lines []string) string {
-	if len(lines) == 0 {
-		return ""
+// comparedTexts returns the lines of two values, or "" for a missing one. It indents JSON only if
+// neither value has whitespace of its own, because indenting would hide a change of that.
+func comparedTexts(before, after reply) (from, to string) {
+	indents := isCompactJSON(before) && isCompactJSON(after)
+	lines := func(value reply) string {
+		switch {
+		case value.Nil():
+			return ""
+		case indents:
+			return indent(value.Text) + "\n"
+		}
+		return wholeText(value) + "\n"
 	}
-	return strings.Join(lines, "\n") + "\n"
+	return lines(before), lines(after)
+}
+
+// isCompactJSON reports whether a value is missing, or is JSON without optional whitespace.
+func isCompactJSON(value reply) bool {
+	var compact bytes.Buffer
+	return value.Nil() || json.Compact(&compact, []byte(value.Text)) == nil && compact.Len() == len(value.Text)
 }
 
 var diffKinds = map[udiff.OpKind]string{udiff.Insert: "added", udiff.Delete: "removed", udiff.Equal: "same"}
@@ -162,9 +187,41 @@ func diff(before, after string) (lines []diffLine) {
 		if i > 0 {
 			lines = append(lines, diffLine{Kind: "gap"})
 		}
+		var removed []int // the lines that no added line has replaced yet
 		for _, line := range hunk.Lines {
-			lines = append(lines, diffLine{diffKinds[line.Kind], strings.TrimSuffix(line.Content, "\n")})
+			text := strings.TrimSuffix(line.Content, "\n")
+			lines = append(lines, diffLine{diffKinds[line.Kind], text, show(text)})
+			switch last := len(lines) - 1; {
+			case line.Kind == udiff.Delete:
+				removed = append(removed, last)
+			case line.Kind == udiff.Insert && len(removed) > 0:
+				markChange(&lines[removed[0]], &lines[last])
+				removed = removed[1:]
+			default:
+				removed = nil
+			}
 		}
 	}
 	return lines
+}
+
+var invisible = regexp.MustCompile(`[\pZ\p{Cf}]`)
+
+// markChange marks the characters in which two lines differ, if the difference is hard to see.
+func markChange(removed, added *diffLine) {
+	from, to := removed.Text, added.Text
+	hardToSee := len(from) > briefBytes || invisible.ReplaceAllString(from, "") == invisible.ReplaceAllString(to, "")
+	if !hardToSee || !utf8.ValidString(from) || !utf8.ValidString(to) {
+		return
+	}
+	var before, after strings.Builder
+	done := 0
+	for _, edit := range udiff.Strings(from, to) {
+		same := show(from[done:edit.Start])
+		fmt.Fprintf(&before, "%s<mark>%s</mark>", same, show(from[edit.Start:edit.End]))
+		fmt.Fprintf(&after, "%s<mark>%s</mark>", same, show(edit.New))
+		done = edit.End
+	}
+	removed.HTML = template.HTML(before.String()) + show(from[done:])
+	added.HTML = template.HTML(after.String()) + show(from[done:])
 }

@@ -34,8 +34,6 @@ var templates = sync.OnceValue(func() map[string]*template.Template {
 var functions = template.FuncMap{
 	"show":    show,
 	"brief":   func(s string) template.HTML { return show(shorten(s, briefBytes)) },
-	"long":    func(s string) template.HTML { return show(shorten(s, longBytes)) },
-	"lines":   showLines,
 	"plain":   func(s string) string { return text.Escape(shorten(s, briefBytes)) },
 	"isText":  func(s string) bool { return text.Escape(s) == s },
 	"number":  formatNumber,
@@ -121,37 +119,26 @@ func escapeByte(c byte) string {
 	return fmt.Sprintf(`\x%02x`, c)
 }
 
-const (
-	// briefBytes is how much of a name or value a list shows.
-	briefBytes = 160
-	// longBytes is how much of an element or line the page of a key shows.
-	longBytes = 4 << 10
-)
-
-// showLines is show for lines of text. It stops after twice the size of a string's page, which
-// leaves room for indentation.
-func showLines(lines []string) template.HTML {
-	var b strings.Builder
-	room := 2 * stringPageBytes
-	for _, line := range lines {
-		b.WriteString("\n" + string(show(shorten(line, room)))) // A browser ignores the first line break of a pre.
-		if room -= len(line) + 1; room <= 0 {
-			b.WriteString("\n(The rest is not shown.)")
-			break
-		}
-	}
-	return template.HTML(b.String())
-}
+// briefBytes is how much of a name or value a list shows if it links to the whole.
+const briefBytes = 160
 
 // shorten cuts s to about n bytes and marks the cut.
 func shorten(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
-	for i := 1; i < utf8.UTFMax && n > 0 && !utf8.RuneStart(s[n]); i++ {
+	return head(s, n) + "…"
+}
+
+// head returns the first n bytes of s, or fewer if it would otherwise split a character.
+func head(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	for i := 1; i < utf8.UTFMax && !utf8.RuneStart(s[n]); i++ {
 		n--
 	}
-	return s[:n] + "…"
+	return s[:n]
 }
 
 func toInt(n any) int64 {

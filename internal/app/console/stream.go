@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// entryFieldsShown limits the fields that the page shows of one entry.
-const entryFieldsShown = 30
-
 // stream is one page of a stream's entries and one of its consumer groups.
 type stream struct {
 	Entries    []streamEntry // newest first
@@ -22,7 +19,6 @@ type streamEntry struct {
 	ID     string
 	Time   time.Time  // zero if the ID does not look like a time
 	Fields [][]string // pairs of a field and its value
-	Hidden int        // the number of further fields
 }
 
 // readStream reads the entries from the ID in the parameter "cursor" downwards.
@@ -30,10 +26,14 @@ func readStream(r *request, key *keyRow, v *value) error {
 	page, err := r.do("XREVRANGE", key.Name, cmp.Or(r.Param("cursor"), "+"), "-", "COUNT", strconv.Itoa(pageRows+1))
 	s := &stream{}
 	v.Stream = s
-	for _, e := range firstN(page.list(), pageRows) {
-		s.Entries = append(s.Entries, newStreamEntry(e))
+	var rows [][]string
+	for _, e := range page.list() {
+		rows = append(rows, e.at(1).texts())
 	}
-	v.Cursor = page.at(pageRows).at(0).Text
+	for i := range fitting(rows) {
+		s.Entries = append(s.Entries, newStreamEntry(page.at(i)))
+	}
+	v.Cursor = page.at(len(s.Entries)).at(0).Text
 	v.More = v.Cursor != ""
 
 	s.Groups = load(r, reply.list, "XINFO", "GROUPS", key.Name)
@@ -47,8 +47,7 @@ func readStream(r *request, key *keyRow, v *value) error {
 }
 
 func newStreamEntry(r reply) streamEntry {
-	fields := slices.Collect(slices.Chunk(r.at(1).texts(), 2))
-	e := streamEntry{ID: r.at(0).Text, Fields: firstN(fields, entryFieldsShown), Hidden: max(len(fields)-entryFieldsShown, 0)}
+	e := streamEntry{ID: r.at(0).Text, Fields: slices.Collect(slices.Chunk(r.at(1).texts(), 2))}
 	// Generated IDs have 13 digits from the year 2001 to 2286.
 	if digits, _, _ := strings.Cut(e.ID, "-"); len(digits) == 13 {
 		milli, _ := strconv.ParseInt(digits, 10, 64)

@@ -4,14 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// stringPageBytes is how much of a string one page shows.
-const stringPageBytes = 32 << 10
+// pageBytes is how much of a string one page shows. A page of elements is never cut, and ends once it has eight times that.
+const pageBytes = 32 << 10
 
 // valueType describes how to read the keys of one type.
 type valueType struct {
@@ -30,9 +29,9 @@ var valueTypes = map[string]valueType{
 	"stream": {"XLEN", "entry", "entries", nil, readStream},
 }
 
-// value is one page of a key's value: lines of text, the rows of a table, or a stream.
+// value is one page of a key's value: text, the rows of a table, or a stream.
 type value struct {
-	Lines   []string
+	Text    string
 	Columns []string
 	Rows    [][]string
 	Stream  *stream
@@ -44,21 +43,40 @@ type value struct {
 
 func readString(r *request, key *keyRow, v *value) error {
 	from := r.number("skip")
-	part, err := r.do("GETRANGE", key.Name, strconv.Itoa(from), strconv.Itoa(from+stringPageBytes-1))
-	v.Lines, v.Skip = textLines(part.Text), from+stringPageBytes
-	v.More = int64(v.Skip) < key.Length
+	rest, err := r.do("GETRANGE", key.Name, strconv.Itoa(from), strconv.Itoa(from+pageBytes))
+	v.setText(rest.Text, from)
 	return err
 }
 
-// textLines splits a string into lines. A JSON object or array on one line is indented first.
-func textLines(s string) []string {
+// setText sets the page to the beginning of rest, which is at the offset from of a text.
+func (v *value) setText(rest string, from int) {
+	page := head(rest, pageBytes)
+	v.Text, v.Skip, v.More = indent(page), from+len(page), len(page) < len(rest)
+}
+
+// indent indents a JSON object or array on one line, and returns all other text unchanged.
+func indent(s string) string {
 	var indented bytes.Buffer
 	// Indenting is quadratic in the depth of nesting.
 	simple := strings.IndexAny(s, "{[") == 0 && !strings.Contains(s, "\n") && strings.Count(s, "[")+strings.Count(s, "{") <= 256
-	if simple && json.Indent(&indented, []byte(s), "", "  ") == nil && indented.Len() < 2*stringPageBytes {
-		s = indented.String()
+	if simple && json.Indent(&indented, []byte(s), "", "  ") == nil && indented.Len() < 2*pageBytes {
+		return indented.String()
 	}
-	return strings.Split(s, "\n")
+	return s
+}
+
+// fitting returns the rows that fit on a page, and at least the first.
+func fitting(rows [][]string) [][]string {
+	room := 8 * pageBytes
+	for i, row := range rows {
+		if i == pageRows || room <= 0 {
+			return rows[:i]
+		}
+		for _, cell := range row {
+			room -= len(cell)
+		}
+	}
+	return rows
 }
 
 // readRange reads a page by rank, and calls row for each element.
@@ -69,7 +87,8 @@ func readRange(r *request, key *keyRow, v *value, command []string, row func(ran
 	for i, e := range elements.list() {
 		v.Rows = append(v.Rows, row(from+i, e))
 	}
-	v.Skip = from + pageRows
+	v.Rows = fitting(v.Rows)
+	v.Skip = from + len(v.Rows)
 	v.More = int64(v.Skip) < key.Length
 	return err
 }
@@ -88,12 +107,10 @@ func scanElements(command string, width int) func(*request, *keyRow, *value) err
 	return func(r *request, key *keyRow, v *value) error {
 		cursor, skip := cmp.Or(r.Param("cursor"), "0"), r.number("skip")
 		page, err := r.do(command, key.Name, cursor, "COUNT", strconv.Itoa(pageRows))
-		parts := page.at(1).texts()
-		for i := skip * width; i+width <= len(parts) && len(v.Rows) < pageRows; i += width {
-			v.Rows = append(v.Rows, parts[i:i+width])
-		}
-		if (skip+pageRows)*width < len(parts) {
-			v.More, v.Cursor, v.Skip = true, cursor, skip+pageRows
+		rows := slices.Collect(slices.Chunk(page.at(1).texts(), width))
+		v.Rows = fitting(rows[min(skip, len(rows)):])
+		if end := skip + len(v.Rows); end < len(rows) {
+			v.More, v.Cursor, v.Skip = true, cursor, end
 		} else if next := page.at(0).Text; next != "0" {
 			v.More, v.Cursor = true, next
 		}
@@ -101,34 +118,48 @@ func scanElements(command string, width int) func(*request, *keyRow, *value) err
 	}
 }
 
-// wholeLines converts a value of any type, as KGET and KHISTORY return it, to lines of text.
-func wholeLines(whole reply) (lines []string) {
+// wholeText converts a value of any type, as KGET and KHISTORY return it, to text. A collection has one
+// line for each element. Different values of one type have different texts.
+func wholeText(whole reply) string {
+	var lines []string
 	switch whole.Kind {
-	case '_':
-		return nil
 	case '%':
-		for i := 0; i+1 < len(whole.Parts); i += 2 {
-			lines = append(lines, fmt.Sprintf("%s: %s", whole.at(i).Text, whole.at(i+1).Text))
-		}
+		lines = pairs(whole, ": ", "\n")
 	case '*', '~':
 		for _, e := range whole.list() {
-			lines = append(lines, elementLine(e))
+			words := append([]string{e.at(0).Text}, pairs(e.at(1), "=", " ")...) // of a stream's entry
+			lines = append(lines, cmp.Or(strings.Join(words, " "), quote(e.Text)))
 		}
 	default:
-		return textLines(whole.Text)
+		return whole.Text
 	}
-	return lines
+	return strings.Join(lines, "\n")
 }
 
-// elementLine formats a string, a member with its score, or an entry of a stream.
-func elementLine(e reply) string {
-	fields := e.at(1).texts()
-	if len(fields) == 0 {
-		return e.Text + strings.Join(e.texts(), ": ")
+// pairs joins each field of a reply with its value. end is the text that will follow a pair.
+func pairs(fields reply, separator, end string) (all []string) {
+	for pair := range slices.Chunk(fields.texts(), 2) {
+		all = append(all, quote(pair[0], separator, end)+separator+quote(pair[len(pair)-1], end))
 	}
-	line := []string{e.at(0).Text}
-	for pair := range slices.Chunk(fields, 2) {
-		line = append(line, strings.Join(pair, "="))
+	return all
+}
+
+// quote puts an element in quotes if its bounds would otherwise be unclear.
+func quote(element string, separators ...string) string {
+	contains := func(separator string) bool { return strings.Contains(element, separator) }
+	if strings.HasPrefix(element, `"`) || contains("\n") || slices.ContainsFunc(separators, contains) {
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(element) + `"`
 	}
-	return strings.Join(line, " ")
+	return element
+}
+
+// typeOf returns the type of a value as KHISTORY returns it. Only a stream can be empty.
+func typeOf(whole reply) string {
+	switch {
+	case whole.Kind == '%' && whole.at(1).Kind == ',':
+		return "zset"
+	case whole.Kind == '*' && whole.at(0).Kind != '$':
+		return "stream"
+	}
+	return map[byte]string{'$': "string", '%': "hash", '*': "list", '~': "set"}[whole.Kind]
 }
