@@ -81,9 +81,8 @@ func keyPage(r *request) (any, error) {
 
 // readHistory returns an error only if it would affect the value too.
 func (r *request) readHistory(d *keyDetail) error {
-	large := r.Param("large") != ""
 	bytesMax, shown := diffBytesUsual, versionsShown
-	if large {
+	if r.Param("large") != "" {
 		bytesMax, shown = diffBytesMax, 1
 	}
 	// The last version of a reply is only compared with. Below cluster version 10, the server refuses MAXBYTES,
@@ -100,7 +99,7 @@ func (r *request) readHistory(d *keyDetail) error {
 		if d.History.Problem = problemOf(err); err == nil {
 			versions := history.list()
 			for i, v := range firstN(versions, count-1) {
-				d.History.Value = append(d.History.Value, newVersion(v, history.at(i+1), large))
+				d.History.Value = append(d.History.Value, r.newVersion(d.Name, v, history.at(i+1)))
 			}
 			if len(versions) == count {
 				d.Older = versions[count-2].at(0).Int
@@ -114,19 +113,19 @@ func (r *request) readHistory(d *keyDetail) error {
 	return nil
 }
 
-// Next returns the number of the following revision.
-func (v version) Next() int64 { return v.Revision + 1 }
-
 // hasValue reports whether an entry of KHISTORY includes its value, which is nil for a deletion.
 func hasValue(entry reply) bool { return len(entry.Parts) > 2 }
 
 // newVersion compares two entries of KHISTORY. older is nil if there is none.
-func newVersion(entry, older reply, large bool) version {
+func (r *request) newVersion(key string, entry, older reply) version {
+	large := r.Param("large") != ""
 	v := version{Revision: entry.at(0).Int, Timestamp: entry.at(1).Int, Time: timeOf(entry.at(1).Int), Change: "changed"}
 	before, after := older.at(2), entry.at(2)
 	switch {
 	case hasValue(entry) && after.Nil():
-		v.Change = "deleted"
+		// Only the feed has the cause. If the user may not read the feed, the event is "".
+		feed, _ := r.do("KCHANGES", key, "EXACT", "KEYSONLY", "META", "COUNT", "1", "SINCE", strconv.FormatInt(v.Timestamp-1, 10))
+		v.Change = removals[feed.at(1).at(0).TextOf("event")]
 	case v.Revision == 1 || hasValue(older) && before.Nil():
 		v.Change = "created"
 	case !hasValue(older):

@@ -18,6 +18,8 @@ type keyList struct {
 	Rows   []*keyRow
 	// NextParam is "after" or "cursor", and Next its value for the next page, or "".
 	NextParam, Next string
+	// Exact is the name that the prefix and the search spell. A deleted key of that name has a history.
+	Exact string
 }
 
 type folder struct{ Label, Prefix string }
@@ -50,6 +52,7 @@ func keysPage(r *request) (any, error) {
 		list.Prefix = r.Param("prefix") // A search can include the user's own prefix.
 	}
 	list.Path = folders(list.Prefix)
+	list.Exact = r.Param("prefix") + strings.TrimPrefix(r.Param("q"), r.Param("prefix"))
 	// SCAN omits the names that the user may not read, where KPREFIX fails.
 	browses := r.Param("q") == "" && (r.May("KPREFIX", list.Prefix) || !r.May("SCAN", "0"))
 	described, err := r.beginAsOf()
@@ -134,11 +137,15 @@ func (r *request) search(list *keyList) error {
 // describeKeys fills in the types, lengths and expiry times, as far as the user may run the commands
 // for them. It drops the keys that have gone.
 func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
+	expiry := "PTTL"
+	if r.AsOf != "" {
+		expiry = "PEXPIRETIME" // PTTL counts from the present.
+	}
 	var keys []*keyRow
 	var cmds [][]string
 	for _, row := range rows {
 		if !row.Folder {
-			keys, cmds = append(keys, row), append(cmds, []string{"TYPE", row.Name}, []string{"PTTL", row.Name})
+			keys, cmds = append(keys, row), append(cmds, []string{"TYPE", row.Name}, []string{expiry, row.Name})
 		}
 	}
 	replies, err := r.pipeline(cmds...)
@@ -156,6 +163,10 @@ func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 		gone[row] = kind.Text == "none"
 		if t, known := valueTypes[kind.Text]; known {
 			row.Type, row.TTLMilli = kind.Text, replies[2*i+1].Int
+			if r.AsOf != "" && row.TTLMilli > 0 {
+				// The expiry time was computed shortly before the commit, so 100 s would show as 99 s.
+				row.TTLMilli = max(time.UnixMilli(row.TTLMilli).Sub(r.AsOfTime).Round(time.Second).Milliseconds(), 1)
+			}
 			typed, cmds = append(typed, row), append(cmds, []string{t.length, row.Name})
 		}
 	}

@@ -41,6 +41,7 @@ var functions = template.FuncMap{
 	"millis":  text.Millis,
 	"micros":  formatMicros,
 	"count":   func(n any, noun string) string { return text.Count(int(toInt(n)), noun) },
+	"add":     func(a, b int64) int64 { return a + b },
 	"join":    strings.Join,
 	"unix":    time.UnixMilli,
 	"tsTime":  timeOf,

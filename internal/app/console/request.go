@@ -69,15 +69,17 @@ func (r *request) parseScope() error {
 		return badInput("%q is not a database; use 0 to %d", r.Param("db"), op.Databases-1)
 	}
 	r.DB = db
-	if typed := strings.TrimSpace(r.Param("asof")); typed != "" {
-		r.AsOf, r.AsOfTime, err = parseAsOf(typed, r.Now)
-	}
+	r.AsOf, r.AsOfTime, err = parseAsOf(r.Param("asof"), r.Now)
 	return err
 }
 
 // parseAsOf accepts the forms of the command line, and also times without a zone or date. Those are
-// in UTC like all times that the console shows, and refer to the last 24 hours.
+// in UTC like all times that the console shows, and refer to the last 24 hours. arg is "" for the present.
 func parseAsOf(typed string, now time.Time) (arg string, at time.Time, err error) {
+	typed = strings.TrimSpace(typed)
+	if typed == "" || strings.EqualFold(typed, "now") {
+		return "", at, nil
+	}
 	for _, layout := range []string{"15:04", "15:04:05"} {
 		if t, err := time.Parse(layout, typed); err == nil {
 			const day = 24 * time.Hour

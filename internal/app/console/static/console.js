@@ -3,7 +3,7 @@
 "use strict";
 
 /** The number of rows that the live tail of changes keeps. */
-const tailRowsMax = 300;
+const tailRowsMax = 201; // a page of changes and the notice of a gap
 
 /** How long a refresh may take, in milliseconds. It exceeds the server's request timeout. */
 const fetchTimeout = 15000;
@@ -54,6 +54,15 @@ function extendTail(tail, next) {
   tail.dataset.next = next.dataset.next;
   tail.prepend(...next.children);
   [...tail.children].slice(tailRowsMax).forEach((row) => row.remove());
+}
+
+/**
+ * Puts the start of the live tail into the address, so that going back to the page restores its rows.
+ * @returns {void}
+ */
+function rememberTail() {
+  const oldest = [...document.querySelectorAll("#tail [data-from]")].at(-1);
+  if (oldest) history.replaceState(null, "", oldest.getAttribute("data-from"));
 }
 
 /**
@@ -161,6 +170,7 @@ function focusSearch(event) {
 }
 
 document.addEventListener("keydown", focusSearch);
+document.addEventListener("click", rememberTail);
 document.addEventListener("DOMContentLoaded", () => {
   document.getElementById("theme")?.addEventListener("click", switchTheme);
   const live = document.getElementById("live");
