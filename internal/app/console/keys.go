@@ -52,7 +52,7 @@ func keysPage(r *request) (any, error) {
 		list.Prefix = r.Param("prefix") // A search can include the user's own prefix.
 	}
 	list.Path = folders(list.Prefix)
-	list.Exact = r.Param("prefix") + strings.TrimPrefix(r.Param("q"), r.Param("prefix"))
+	list.Exact = r.Param("prefix") + strings.TrimPrefix(parseField(r.Param("q")), r.Param("prefix"))
 	// SCAN omits the names that the user may not read, where KPREFIX fails.
 	browses := r.Param("q") == "" && (r.May("KPREFIX", list.Prefix) || !r.May("SCAN", "0"))
 	described, err := r.beginAsOf()
@@ -126,7 +126,7 @@ func (r *request) browse(list *keyList, withAsOf bool) error {
 }
 
 func (r *request) search(list *keyList) error {
-	names, next, err := r.scan(searchPattern(list.Prefix, r.Param("q")), "SCAN")
+	names, next, err := r.scan(list.Prefix, "SCAN")
 	list.NextParam, list.Next = "cursor", next
 	for _, name := range names {
 		list.Rows = append(list.Rows, &keyRow{Name: name, Label: name})

@@ -7,7 +7,7 @@ import (
 
 func leasesPage(r *request) (any, error) {
 	r.Title = "Leases"
-	return listPage(r, "LEASE SCAN", "", "LEASE INFO", func(_ string, info reply) reply { return info })
+	return listPage(r, "LEASE SCAN", "LEASE INFO", func(_ string, info reply) reply { return info })
 }
 
 type leaseDetail struct {

@@ -3,15 +3,17 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"html"
 	"html/template"
 	"io/fs"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
@@ -32,22 +34,24 @@ var templates = sync.OnceValue(func() map[string]*template.Template {
 })
 
 var functions = template.FuncMap{
-	"show":    show,
-	"brief":   func(s string) template.HTML { return show(shorten(s, briefBytes)) },
-	"plain":   func(s string) string { return text.Escape(shorten(s, briefBytes)) },
-	"isText":  func(s string) bool { return text.Escape(s) == s },
-	"number":  formatNumber,
-	"bytes":   func(n any) string { return humanize.IBytes(uint64(toInt(n))) },
-	"millis":  text.Millis,
-	"micros":  formatMicros,
-	"count":   func(n any, noun string) string { return text.Count(int(toInt(n)), noun) },
-	"add":     func(a, b int64) int64 { return a + b },
-	"join":    strings.Join,
-	"unix":    time.UnixMilli,
-	"tsTime":  timeOf,
-	"date":    func(t time.Time) string { return t.UTC().Format(time.DateTime) },
-	"precise": func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
-	"clock":   func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
+	"show":       show,
+	"brief":      func(s string) template.HTML { return show(shorten(s, briefBytes)) },
+	"plain":      func(s string) string { return displayed(shorten(s, briefBytes)) },
+	"lines":      showLines,
+	"parseField": parseField,
+	"field":      fieldText,
+	"number":     formatNumber,
+	"bytes":      func(n any) string { return humanize.IBytes(uint64(toInt(n))) },
+	"millis":     text.Millis,
+	"micros":     formatMicros,
+	"count":      func(n any, noun string) string { return text.Count(int(toInt(n)), noun) },
+	"add":        func(a, b int64) int64 { return a + b },
+	"join":       strings.Join,
+	"unix":       time.UnixMilli,
+	"tsTime":     timeOf,
+	"date":       func(t time.Time) string { return t.UTC().Format(time.DateTime) },
+	"precise":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
+	"clock":      func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
 	"ago": func(now, t time.Time) string {
 		return text.Duration(max(now.Sub(t), time.Second).Truncate(time.Second)) + " ago"
 	},
@@ -80,44 +84,53 @@ func (r *request) render(name string, data any, err error) {
 	out.WriteTo(r.w) // An error means that the client has disconnected.
 }
 
-// show returns HTML for arbitrary bytes. Bytes that are not printable text appear as escape
-// sequences, which are marked so that they differ from a literal backslash.
+// binary matches the characters that are not text: controls, and those that break lines or reorder
+// other text. It also matches U+FFFD, which stands for a byte that is not UTF-8.
+const binary = `[\p{Cc}\p{Zl}\p{Zp}\x{202a}-\x{202e}\x{2066}-\x{2069}\x{feff}\x{fffd}]+`
+
+var (
+	binaryRun   = regexp.MustCompile(binary)
+	fieldEscape = regexp.MustCompile(binary + `|\\x[[:xdigit:]]{2}`)
+	hexEscape   = regexp.MustCompile(`\\x[[:xdigit:]]{2}`)
+	anyEscape   = regexp.MustCompile(`\\(x[[:xdigit:]]{2}|[nrt])`)
+
+	shortEscapes = strings.NewReplacer(`\x0a`, `\n`, `\x0d`, `\r`, `\x09`, `\t`)
+)
+
+// show returns HTML for arbitrary bytes. Bytes that are not text appear as escape sequences, which
+// are marked so that they differ from a literal backslash.
 func show(s string) template.HTML {
+	mark := func(run string) string { return `<span class="escape">` + displayed(run) + `</span>` }
+	return template.HTML(binaryRun.ReplaceAllStringFunc(html.EscapeString(s), mark))
+}
+
+// showLines is show for text whose line breaks are kept.
+func showLines(s string) template.HTML {
 	var b strings.Builder
-	for len(s) > 0 {
-		n := span(s, true)
-		template.HTMLEscape(&b, []byte(s[:n]))
-		if s = s[n:]; s == "" {
-			break
-		}
-		n = span(s, false)
-		b.WriteString(`<span class="escape">`)
-		for _, c := range []byte(s[:n]) {
-			b.WriteString(escapeByte(c))
-		}
-		b.WriteString(`</span>`)
-		s = s[n:]
+	for line := range strings.SplitSeq(s, "\n") {
+		b.WriteString("\n" + string(show(line))) // A browser ignores the first line break of a pre.
 	}
 	return template.HTML(b.String())
 }
 
-// span returns the length of the longest prefix of s whose characters are all printable, or all not.
-func span(s string, printable bool) (n int) {
-	for n < len(s) {
-		c, size := utf8.DecodeRuneInString(s[n:])
-		if (unicode.IsPrint(c) && (c != utf8.RuneError || size > 1)) != printable {
-			break
-		}
-		n += size
-	}
-	return n
+// displayed returns the text that show displays for s.
+func displayed(s string) string {
+	return binaryRun.ReplaceAllStringFunc(s, func(run string) string { return shortEscapes.Replace(escapeBytes(run)) })
 }
 
-func escapeByte(c byte) string {
-	if i := strings.IndexByte("\n\r\t", c); i >= 0 {
-		return `\` + "nrt"[i:i+1]
-	}
-	return fmt.Sprintf(`\x%02x`, c)
+// fieldText returns a name as a form's field has it, because a field cannot hold arbitrary bytes.
+func fieldText(name string) string { return fieldEscape.ReplaceAllStringFunc(name, escapeBytes) }
+
+// parseField is the inverse of fieldText.
+func parseField(typed string) string {
+	return hexEscape.ReplaceAllStringFunc(typed, func(escape string) string {
+		b, _ := hex.DecodeString(escape[2:]) // The pattern has checked the digits.
+		return string(b)
+	})
+}
+
+func escapeBytes(s string) string {
+	return `\x` + strings.ReplaceAll(fmt.Sprintf("% x", s), " ", `\x`)
 }
 
 // briefBytes is how much of a name or value a list shows if it links to the whole.

@@ -62,8 +62,12 @@ func (r *request) number(name string) int {
 	return int(n)
 }
 
-// parseScope reads the database and the time that a page shows.
+// parseScope reads the name, the database and the time that a page shows.
 func (r *request) parseScope() error {
+	if param := r.Param("field"); param != "" { // A form names its parameter that has the format of fieldText.
+		r.query.Set(param, parseField(r.Param(param)))
+		r.query.Del("field")
+	}
 	db, err := strconv.Atoi(cmp.Or(r.Param("db"), "0"))
 	if err != nil || db < 0 || db >= op.Databases {
 		return badInput("%q is not a database; use 0 to %d", r.Param("db"), op.Databases-1)

@@ -18,8 +18,13 @@ const (
 )
 
 // scan returns a sorted page of the names that a command of the SCAN family finds, starting at the
-// parameter "cursor". next is "" at the end. An empty pattern matches all names.
-func (r *request) scan(pattern string, command ...string) (names []string, next string, err error) {
+// parameter "cursor". next is "" at the end. The names begin with prefix, and the parameter "q" is a
+// search in their displayed text.
+func (r *request) scan(prefix string, command ...string) (names []string, next string, err error) {
+	// An escape sequence can be a byte or literal text, so the server matches anything in its place.
+	pattern := searchPattern(prefix, anyEscape.ReplaceAllString(r.Param("q"), "*"))
+	wanted := []byte(searchPattern(displayed(prefix), displayed(r.Param("q"))))
+	differs := func(name string) bool { return len(wanted) > 0 && !glob.Match(wanted, []byte(displayed(name))) }
 	next = cmp.Or(r.Param("cursor"), "0")
 	for began := time.Now(); len(names) < pageRows && time.Since(began) < searchTime; {
 		args := append(slices.Clone(command), next, "COUNT", strconv.Itoa(pageRows-len(names)))
@@ -30,7 +35,7 @@ func (r *request) scan(pattern string, command ...string) (names []string, next 
 		if err != nil {
 			return nil, "", err
 		}
-		names = append(names, page.at(1).texts()...)
+		names = append(names, slices.DeleteFunc(page.at(1).texts(), differs)...)
 		if next = page.at(0).Text; next == "0" {
 			next = ""
 			break
@@ -50,9 +55,9 @@ type listing[T any] struct {
 
 // listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
 // the names that have gone, and those for which no single selector of the user allows infoCommand.
-func listPage[T any](r *request, scanCommand, pattern, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
+func listPage[T any](r *request, scanCommand, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
 	r.AsOf = ""
-	names, next, err := r.scan(pattern, strings.Fields(scanCommand)...)
+	names, next, err := r.scan("", strings.Fields(scanCommand)...)
 	list := &listing[T]{Next: next}
 	if err != nil {
 		return list, err

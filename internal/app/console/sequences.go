@@ -64,7 +64,7 @@ func (s *sequence) Outlook() string {
 
 func sequencesPage(r *request) (any, error) {
 	r.Title = "Sequences"
-	return listPage(r, "SEQSCAN", searchPattern("", r.Param("q")), "SEQGET", func(name string, info reply) *sequence {
+	return listPage(r, "SEQSCAN", "SEQGET", func(name string, info reply) *sequence {
 		s := &sequence{
 			Name: name, Start: info.IntOf("start"), Step: info.IntOf("step"), Min: info.IntOf("min"), Max: info.IntOf("max"),
 			Last: info.IntOf("last"), Created: info.IntOf("created"), Started: !info.field("last").Nil(), Cycle: info.IntOf("cycle") != 0,
