@@ -78,9 +78,25 @@ func TestRates(t *testing.T) {
 		rate      float64
 		known     bool
 	}{{0, 1000, 0, false}, {2, 980, 10, true}, {10, 900, 10, true}, {20, 900, 0, true}, {22, 1000, 0, false}} {
-		rate, known := m.observe(sequenceID{}, step.remaining, began.Add(time.Duration(step.second)*time.Second))
+		rate, known := m.observe(sequenceID{step: 1}, step.remaining, began.Add(time.Duration(step.second)*time.Second))
 		if rate != step.rate || known != step.known {
 			t.Errorf("at second %d the rate is %v, %v", step.second, rate, known)
+		}
+	}
+}
+
+func TestRateOfACycle(t *testing.T) {
+	var m rates
+	began := time.Now()
+	for _, step := range []int64{2, -2} {
+		id := sequenceID{step: step, min: 1, max: 100, cycle: true}
+		for second := range 30 {
+			remaining, at := uint64(49-20*second%50), began.Add(time.Duration(second)*time.Second)
+			m.observe(id, remaining, at)
+			// The second page has read the sequence before the first.
+			if rate, known := m.observe(id, remaining+1, at); second > 0 && (rate != 20 || !known) {
+				t.Errorf("with step %d, at second %d the rate is %v, %v; want 20", step, second, rate, known)
+			}
 		}
 	}
 }

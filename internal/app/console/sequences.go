@@ -69,7 +69,8 @@ func sequencesPage(r *request) (any, error) {
 			Name: name, Start: info.IntOf("start"), Step: info.IntOf("step"), Min: info.IntOf("min"), Max: info.IntOf("max"),
 			Last: info.IntOf("last"), Created: info.IntOf("created"), Started: !info.field("last").Nil(), Cycle: info.IntOf("cycle") != 0,
 		}
-		s.Rate, s.RateIsKnown = r.console.rates.observe(sequenceID{r.DB, name, s.Created}, s.remaining(), time.Now())
+		id := sequenceID{r.DB, name, s.Created, s.Step, s.Min, s.Max, s.Cycle}
+		s.Rate, s.RateIsKnown = r.console.rates.observe(id, s.remaining(), time.Now())
 		return s
 	})
 }
@@ -84,39 +85,52 @@ const (
 // rates measures sequences between page views, because they have no history to read.
 type rates struct {
 	mu   sync.Mutex
-	seen map[sequenceID][2]observation // the older first
+	seen map[sequenceID][3]observation // the starts of the last two windows, and the latest
 }
 
+// sequenceID includes the settings, because SEQALTER changes what remains without issuing a value.
 type sequenceID struct {
-	db      int
-	name    string
-	created int64
+	db                      int
+	name                    string
+	created, step, min, max int64
+	cycle                   bool
 }
 
 type observation struct {
 	remaining uint64
+	issued    float64 // since the first observation
 	at        time.Time
 }
 
-// observe returns the rate of a sequence, if it was seen recently and has not gone back since.
+// observe returns the rate of a sequence, if it was seen recently and has not been set back since.
+// It counts at most one wrap between two observations.
 func (m *rates) observe(id sequenceID, remaining uint64, at time.Time) (perSecond float64, known bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := observation{remaining, at}
 	past, found := m.seen[id]
 	if !found && (m.seen == nil || len(m.seen) >= ratesMax) {
-		m.seen = map[sequenceID][2]observation{}
+		m.seen = map[sequenceID][3]observation{}
 	}
-	switch age := at.Sub(past[1].at); {
-	case !found || age > 2*refreshMax || remaining > past[1].remaining:
-		past = [2]observation{now, now}
-	case age >= rateWindow:
-		past = [2]observation{past[1], now}
+	last := past[2]
+	issued, wentBack := last.remaining-remaining, remaining > last.remaining
+	if wentBack {
+		issued += uint64(id.max-id.min)/uint64(max(id.step, -id.step)) + 1 // the values of one cycle
+	}
+	now := observation{remaining, last.issued + float64(issued), at}
+	switch age := at.Sub(last.at); {
+	case age < time.Second: // Concurrent pages can arrive out of order, which would look like a wrap.
+	case age > 2*refreshMax || wentBack && !id.cycle:
+		now.issued = 0
+		past = [3]observation{now, now, now}
+	case at.Sub(past[1].at) >= rateWindow:
+		past = [3]observation{past[1], now, now}
+	default:
+		past[2] = now
 	}
 	m.seen[id] = past
-	elapsed := at.Sub(past[0].at)
-	if elapsed < time.Second {
+	elapsed := past[2].at.Sub(past[0].at)
+	if elapsed == 0 {
 		return 0, false
 	}
-	return float64(past[0].remaining-remaining) / elapsed.Seconds(), true
+	return (past[2].issued - past[0].issued) / elapsed.Seconds(), true
 }
