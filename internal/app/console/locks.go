@@ -14,7 +14,7 @@ const holdersShown = 3
 type lock struct {
 	Name, Mode string
 	Permits    int64
-	Holds      []hold // the first of them
+	Holds      []hold // the longest of them
 	Holders    int
 	Waiting    int64
 }
@@ -44,6 +44,7 @@ func (l *lock) Hidden() int { return l.Holders - len(l.Holds) }
 
 func (r *request) parseLock(name string, info reply, holds int) *lock {
 	holders := info.field("holders").list()
+	slices.SortFunc(holders, func(a, b reply) int { return cmp.Compare(a.IntOf("token"), b.IntOf("token")) })
 	l := &lock{Name: name, Mode: info.TextOf("mode"), Permits: info.IntOf("permits"), Holders: len(holders),
 		Waiting: info.IntOf("waiting")}
 	for _, h := range firstN(holders, holds) {
@@ -54,12 +55,16 @@ func (r *request) parseLock(name string, info reply, holds int) *lock {
 	return l
 }
 
-// shownTime returns the time of the state that the page shows.
+// shownTime returns the time of the state that the page shows. Tokens are in cluster time, which can
+// differ from this node's clock. That clock serves only if the user may not run TIMESTAMP.
 func (r *request) shownTime() time.Time {
-	if r.AsOf != "" {
-		return r.AsOfTime
+	if r.AsOfTime.IsZero() {
+		r.AsOfTime = time.Now()
+		if now, err := r.do("TIMESTAMP"); err == nil {
+			r.AsOfTime = timeOf(now.Int)
+		}
 	}
-	return time.Now()
+	return r.AsOfTime
 }
 
 func locksPage(r *request) (any, error) {
@@ -94,7 +99,7 @@ func lockPage(r *request) (any, error) {
 	if err != nil {
 		return d, err
 	}
-	d.lock = r.parseLock(name, info, pageRows)
+	d.lock = r.parseLock(name, info, cmp.Or(r.number("holders"), pageRows))
 	if d.Waiting > 0 {
 		d.Queue = load(r, reply.list, "LOCKQUEUE", name, "COUNT", rows)
 	}

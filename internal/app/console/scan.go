@@ -56,7 +56,7 @@ type listing[T any] struct {
 // listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
 // the names that have gone, and those for which no single selector of the user allows infoCommand.
 func listPage[T any](r *request, scanCommand, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
-	r.AsOf = ""
+	r.AsOf, r.AsOfTime = "", time.Time{}
 	names, next, err := r.scan("", strings.Fields(scanCommand)...)
 	list := &listing[T]{Next: next}
 	if err != nil {
