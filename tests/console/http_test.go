@@ -360,8 +360,8 @@ func TestStreamPage(t *testing.T) {
 	}
 	v.do("XREADGROUP", "GROUP", "<i>", "worker", "COUNT", "2", "STREAMS", "events", ">")
 	before := v.do("TIMESTAMP").Text
-	const counts = `&lt;i&gt;</th><td class="number">1</td><td class="number">2</td>`
-	v.expect(path, 200, "3 entries", counts, `<td class="number">1</td>`+"\n", "2026-01-01 00:00:00.123", "!1970-", "!<b>", "!<i>",
+	const counts = `&lt;i&gt;</th><td data-label="Consumers" class="number">1</td><td data-label="Pending" class="number">2</td>`
+	v.expect(path, 200, "3 entries", counts, `"Lag" class="number">1</td>`, "2026-01-01 00:00:00.123", "!1970-", "!<b>", "!<i>",
 		`1-2 &lt;b&gt;=<span class="escape">\x1b</span>`)
 	v.expect(path, 200, "A consumer group or the metadata of the stream changed", "!The value is the same")
 	v.do("XDEL", "events", "1767225600123-0")
