@@ -18,11 +18,9 @@ type changeList struct {
 	Prefix  string
 	Changes []change  // newest first
 	Since   time.Time // zero for the live tail
-	Later   string    // the URL of the changes after these
-	// Follow is the position at which the live tail continues. If Skips is set, the changes come
-	// faster than the page can show them, and Follow is the present.
-	Follow string
-	Skips  bool
+	More    bool      // there are later changes than these
+	Later   string    // their URL
+	Follow  int64     // the position at which the live tail continues, which skips them
 }
 
 type change struct {
@@ -46,6 +44,10 @@ func changesPage(r *request) (any, error) {
 		return list, err
 	}
 	list.Since = at
+	now, err := r.do("KCHANGES", list.Prefix, "COUNT", "1")
+	if err != nil {
+		return list, err
+	}
 	page, err := r.do("KCHANGES", list.Prefix, "SINCE", cmp.Or(since, r.Param("follow"), tailStart), "COUNT", strconv.Itoa(changeRows), "META")
 	if err != nil {
 		return list, err
@@ -60,15 +62,12 @@ func changesPage(r *request) (any, error) {
 		}
 		list.Changes = append(list.Changes, c)
 	}
-	list.Follow = page.at(0).Text
-	list.Later = r.With("follow", "", "since", list.Follow, "skip", "")
-	if len(entries) > skip+changeRows { // One transaction can be far larger than a page.
+	end, present := page.at(0).Int, now.at(0).Int
+	list.Later = r.With("follow", "", "since", end, "skip", "")
+	cut := len(entries) > skip+changeRows // One transaction can be far larger than a page.
+	if cut {
 		list.Later = r.With("follow", "", "since", entries[0].IntOf("timestamp")-1, "skip", skip+changeRows)
 	}
-	list.Skips = since == "" && len(entries) >= changeRows
-	if list.Skips {
-		page, err = r.do("KCHANGES", list.Prefix, "COUNT", "1")
-		list.Follow = page.at(0).Text
-	}
-	return list, err
+	list.Follow, list.More = max(end, present), cut || end < present
+	return list, nil
 }
