@@ -19,6 +19,22 @@ async function redis(...args) {
 // see waits until an element has a text. It never reloads, so it also tests the live updates.
 const see = (page, selector, text) => page.locator(selector).filter({ hasText: text }).first().waitFor();
 
+// lua runs a command whose arguments are Lua expressions, which can have any bytes.
+const lua = (args) => redis("EVAL", `return redis.call(${args})`, "0");
+
+const visit = (page, path) => page.goto(`${origin}/ui/${path}`);
+
+// fetches waits until the page has fetched itself a number of times.
+async function fetches(page, count) {
+  for (let i = 0; i < count; i++) await page.waitForResponse((response) => response.request().resourceType() === "fetch");
+}
+
+// submit fills in a field and waits for the page that its form opens.
+async function submit(page, label, text) {
+  await page.getByLabel(label, { exact: true }).fill(text);
+  await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
+}
+
 async function logIn(page, user, password) {
   await page.getByLabel("User").fill(user);
   await page.getByLabel("Password").fill(password);
@@ -26,8 +42,14 @@ async function logIn(page, user, password) {
 }
 
 async function openPage(browser, problems) {
-  const page = await (await browser.newContext()).newPage();
-  page.setDefaultTimeout(120_000);
+  const context = await browser.newContext();
+  context.setDefaultTimeout(120_000);
+  // The pages update more often than they would, which shortens the test.
+  await context.addInitScript(() => {
+    const schedule = window.setTimeout;
+    window.setTimeout = (callback, delay) => schedule(callback, Math.min(delay, 300));
+  });
+  const page = await context.newPage();
   page.on("pageerror", (error) => problems.push(error.message));
   page.on("console", (message) => /Content Security Policy/i.test(message.text()) && problems.push(message.text()));
   page.on("request", (request) => request.url().startsWith(origin) || problems.push(`request to ${request.url()}`));
@@ -57,6 +79,9 @@ const steps = {
     await page.getByRole("link", { name: "Break…" }).click();
     await page.getByRole("button", { name: "Break the lock" }).click();
     await see(page, "#holders", "The lock is free");
+    await see(page, ".notice", "The lock was broken");
+    await page.reload();
+    assert.equal(await page.getByText("The lock was broken").count(), 0);
     await see(page, "#history tbody tr", /second.*broken/s);
     await see(page, "#history tbody tr", /first.*released/s);
     assert.equal(await page.locator(".timeline rect.broken").count(), 1);
@@ -84,6 +109,142 @@ const steps = {
     assert.equal(await page.locator("#tail tr", { hasText: "large" }).count(), 1);
   },
 
+  async "see how long a hold has lasted"(page) {
+    await redis("LOCK", "hung", "sleeper", "600000");
+    await visit(page, "locks?q=hung");
+    await see(page, '#locks [data-label="Held for"]', /^[\d.]+s$/);
+    const token = await redis("LOCK", "hung", "sleeper", "600000"); // This extends the hold.
+    await visit(page, `locks/lock?name=hung&asof=${Number(token) + 700 * 4096}`);
+    await see(page, '#holders [data-label="Held for"]', "700ms");
+  },
+
+  async "see updates, or why there are none"(page) {
+    await redis("SET", "live/a", "first");
+    await visit(page, "keys?prefix=live/");
+    await redis("SET", "live/b", "first");
+    await page.getByRole("link", { name: "b", exact: true }).click();
+    await see(page, "#value pre", "first");
+    await redis("SET", "live/b", "second");
+    await see(page, "#value pre", "second");
+
+    await page.locator("#value pre").selectText();
+    await see(page, "#stale:visible", "paused while text is selected");
+    await page.evaluate(() => getSelection().removeAllRanges());
+    await page.locator("#stale").waitFor({ state: "hidden" });
+    await page.getByRole("button", { name: "Pause updates" }).click();
+    await see(page, "#stale:visible", "Updates are paused");
+    await redis("SET", "live/b", "third");
+    await page.getByRole("button", { name: "Pause updates" }).click();
+    await see(page, "#value pre", "third");
+
+    await page.route("**/ui/keys/key?*", (route) => route.fulfill({ status: 502, body: "Bad Gateway" }));
+    await see(page, "#other-nodes:visible", "console of another node");
+    await page.unrouteAll();
+    await page.locator("#stale").waitFor({ state: "hidden" });
+
+    await submit(page, "As of", "-1ms");
+    await see(page, "footer", "does not update itself");
+    await submit(page, "As of", "now");
+    await see(page, "footer", "Updated at");
+
+    const lease = await redis("LEASE", "GRANT", "600000");
+    await visit(page, `locks/lease?id=${lease}`);
+    await redis("LEASE", "REVOKE", lease);
+    await see(page, ".problem", "The lease has ended");
+  },
+
+  async "watch the rate of a sequence"(page) {
+    await redis("SEQCREATE", "altered", "MAX", "1000000000000");
+    await visit(page, "sequences?q=altered");
+    await see(page, '[data-label="Values/s"]', /^0$/);
+    await redis("SEQALTER", "altered", "MAX", "500");
+    await see(page, '[data-label="Remaining"]', /^500$/);
+    assert.match(await page.locator('[data-label="Values/s"]').innerText(), /^(0|measuring)$/);
+  },
+
+  async "compare values, and read them in full"(page) {
+    const numbers = (last) => JSON.stringify([...Array.from({ length: 1200 }, (_, i) => [i + 1000]), last]);
+    await redis("SET", "numbers", numbers(1));
+    await redis("SET", "numbers", numbers(2));
+    await visit(page, "keys/key?name=numbers");
+    await see(page, ".removed mark", "1");
+    await see(page, ".added mark", "2");
+
+    await redis("HSET", "typed", "a", "b");
+    await redis("SET", "typed", "a: b");
+    await visit(page, "keys/key?name=typed");
+    await see(page, ".version", "from hash to string");
+
+    await redis("RPUSH", "lines", ...Array.from({ length: 100 }, (_, i) => `line-${i}`));
+    await redis("RPUSH", "lines", "later");
+    await visit(page, "keys/key?name=lines");
+    await page.getByRole("link", { name: "Compare in full" }).click();
+    await see(page, ".diff .added", "line-0");
+    await see(page, ".version:only-of-type .added", "line-99");
+
+    await redis("CONFIG", "SET", "slowlog-log-slower-than", "0");
+    await redis("HSET", "wide", "a".repeat(120), `${"x".repeat(5000)}the-end`, "last-field", "v");
+    await redis("CONFIG", "SET", "slowlog-log-slower-than", "10000000");
+    await visit(page, "keys/key?name=wide");
+    await see(page, "#value td", "the-end");
+    await visit(page, "operations");
+    await see(page, "#slow td", "last-field");
+  },
+
+  async "find a deleted key and earlier changes"(page) {
+    const before = await redis("TIMESTAMP");
+    await redis("SET", "past/deleted", "old-value", "EX", "100");
+    await redis("DEL", "past/deleted");
+    await visit(page, "keys");
+    await submit(page, "Name contains", "past/deleted");
+    await page.getByRole("link", { name: "Show the history of the key" }).click();
+    await see(page, ".version .tag", /^deleted$/);
+    await page.getByRole("link", { name: "View as of this revision" }).last().click();
+    await see(page, "#value", /expires in 1m (39|40)s/);
+
+    await visit(page, "keys/changes?prefix=past/");
+    await redis("SET", "past/brief", "v", "PX", "50");
+    await see(page, "#tail .tag", /^expired$/);
+    await page.locator("#tail").getByRole("link", { name: "past/brief" }).first().click();
+    await see(page, ".version .tag", /^expired$/);
+    await page.goBack();
+    assert.match(page.url(), /follow=\d+/);
+    await see(page, "#tail .tag", /^expired$/);
+    await submit(page, "Since", before);
+    await see(page, ".notice.past", "changes after");
+    await see(page, ".tail tr", "old-value");
+
+    await visit(page, "keys/changes?prefix=many/");
+    await redis("MSET", ...Array.from({ length: 260 }, (_, i) => [`many/${i}`, "v"]).flat());
+    await page.getByRole("link", { name: "Read the skipped ones" }).click();
+    await see(page, ".notice.past", "changes after");
+    assert.equal(await page.locator(".tail tbody tr").count(), 60);
+  },
+
+  async "show text as text, and find binary names"(page) {
+    const text = "全角\u3000空白 می\u200cروم 👩\u200d💻 שלום\u200f a\u00a0b";
+    await redis("SET", "text", text);
+    await visit(page, "keys/key?name=text");
+    assert.equal(await page.locator("#value pre").textContent(), text);
+
+    await lua(String.raw`"MSET", "bin\0\255\t\n:\\x41", "old", "bin\0\255\t\n:other", "v", "bin-plain", "v", "C:\\temp", "v"`);
+    const then = await redis("TIMESTAMP");
+    await lua(String.raw`"SET", "bin\0\255\t\n:\\x41", "new"`);
+    await visit(page, "keys");
+    for (const [search, rows] of [[String.raw`C:\temp`, 1], [String.raw`bin\x00`, 2], [String.raw`\xff\t\n:\x41`, 1]]) {
+      await submit(page, "Name contains", search);
+      assert.equal(await page.locator("#keys tbody tr").count(), rows, search);
+    }
+    await page.locator("#keys a").click();
+    await see(page, "#value pre", "new");
+    await submit(page, "As of", then);
+    await see(page, "#value pre", "old");
+    await page.locator(".path a").last().click();
+    await see(page, "#keys", "other");
+    await submit(page, "As of", "now");
+    assert.equal(await page.locator("#keys tbody tr").count(), 2);
+  },
+
   async "show names that contain markup"(page) {
     const name = markup.replaceAll("/", ""); // A slash would start a folder.
     await redis("SET", name, markup);
@@ -104,10 +265,12 @@ const steps = {
       await page.goto(`${origin}/ui/${path}`);
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, path);
     }
+    await redis("BACKUP", "NOW");
+    await see(page, '#backups [data-label="State"]', "complete");
     await redis("LOCK", "narrow", "worker-7.build.example:6f1c2a9e-4b7d-4c1e-9a55-0d3e8f2b7c41", "600000");
-    for (const path of ["locks", "locks/lock?name=narrow", "locks/lock?name=deploy"]) {
+    for (const path of ["locks", "locks/lock?name=narrow", "locks/lock?name=deploy", "sequences", "operations", "partitions", "keys/changes?since=0"]) {
       await page.goto(`${origin}/ui/${path}`);
-      const cut = await page.locator(".scroll, .one-line").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth).length);
+      const cut = await page.locator(".scroll, .wrapped").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth).length);
       assert.equal(cut, 0, path);
     }
     await page.goto(`${origin}/ui/`);
@@ -116,18 +279,53 @@ const steps = {
   },
 
   async "use a limited user"(_, other) {
-    await redis("ACL", "SETUSER", "reader", "on", ">reader-secret", "~config/*", "+@read");
+    await redis("ACL", "SETUSER", "reader", "on", ">reader-secret", "~config/*", "+@read", "+snapshot|list", "+slowlog|get");
     await redis("SET", "secret", "hidden-value");
-    await other.goto(`${origin}/ui/keys?prefix=config/`);
+    await redis("LOCK", "config/leader", "someone", "0", "LEASE", await redis("LEASE", "GRANT", "600000"));
+    await redis("SEQNEXT", "config/ids");
+    await redis("EVAL", "for i = 1, 501 do redis.call('SEQNEXT', 'secret-' .. i) end", "0");
+    await visit(other, "keys");
     await logIn(other, "reader", "reader-secret");
-    await see(other, "#keys", "color");
-    for (const path of ["partitions", "keys/key?name=secret", "keys/changes"]) {
-      await other.goto(`${origin}/ui/${path}`);
+    await see(other, "#keys", /^\s*Name.*\scolor/s);
+    await see(other, "#scope", "config/*");
+    await redis("ACL", "LOG", "RESET");
+    await redis("CONFIG", "RESETSTAT");
+    for (const path of ["partitions", "keys/key?name=secret", "keys/changes?prefix=s"]) {
+      await visit(other, path);
       await see(other, ".problem", "do not have permission");
     }
-    await other.goto(`${origin}/ui/sequences`);
+    await visit(other, "locks/leases");
+    await see(other, "main", "Only your own leases");
+    await visit(other, "locks");
+    await other.getByRole("link", { name: "with its lease" }).click();
+    await see(other, ".problem", "The lease belongs to another user");
+    await visit(other, "operations");
+    await see(other, "#holds", "Only your own holds");
+    await see(other, "#slow", "Only a user who may read all names");
+    await fetches(other, 2);
+    assert.equal(await redis("ACL", "LOG"), "");
+    assert.doesNotMatch(await redis("INFO", "errorstats"), /NOPERM/);
+    await visit(other, "sequences");
+    await see(other, "main", /config\/ids|No match so far/);
+    assert.doesNotMatch(await other.innerText("main"), /secret/);
     await redis("ACL", "DELUSER", "reader");
     await other.getByRole("button", { name: "Log in" }).waitFor();
+  },
+
+  async "log out in a tab from an earlier login"(_, other) {
+    await logIn(other, "default", "root-secret");
+    await other.getByRole("button", { name: "Log out" }).waitFor();
+    const [past, live] = [await other.context().newPage(), await other.context().newPage()];
+    await visit(past, "keys?asof=-1ms");
+    await visit(live, "keys");
+    await redis("ACL", "SETUSER", "second", "on", ">second-secret", "~*", "+@read");
+    await visit(other, "login");
+    await logIn(other, "second", "second-secret");
+    await see(live, ".who", "second");
+    await past.getByRole("button", { name: "Log out" }).click();
+    await past.getByRole("button", { name: "Log in" }).waitFor();
+    await live.getByRole("button", { name: "Log in" }).waitFor();
+    await Promise.all([past.close(), live.close(), other.goto("about:blank")]);
   },
 
   async "drain a node and cancel that"(page) {
@@ -146,6 +344,10 @@ const steps = {
   async "kill a node and see it"(page) {
     await page.goto(`${origin}/ui/`);
     await see(page, ".verdict h1", "healthy");
+    await page.route(`${origin}/ui/`, (route) => route.abort());
+    await see(page, "#other-nodes:visible", `n2 ${nodes[1].listen}`);
+    assert.match(await page.locator(".verdict h1").evaluate((h1) => getComputedStyle(h1, "::before").content), /Was/);
+    await page.unrouteAll();
     process.kill(nodes[2].pid, "SIGKILL");
     await see(page, ".verdict", "1 of 3 nodes down: n3");
     await see(page, "#nodes tr", /n3.*down/s);

@@ -17,11 +17,12 @@ import (
 type visitor struct {
 	*node
 	client *http.Client
+	origin string // the scheme and address of the console
 }
 
 func (n *node) visit() *visitor {
 	jar, _ := cookiejar.New(nil)
-	return &visitor{n, &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}}
+	return &visitor{n, &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}, "http://" + n.Admin}
 }
 
 // send makes a GET request, or a POST if form is not nil. header alternates names and values.
@@ -31,7 +32,7 @@ func (v *visitor) send(path string, form url.Values, header ...string) (status i
 	if form != nil {
 		method = http.MethodPost
 	}
-	req, err := http.NewRequest(method, "http://"+v.Admin+path, strings.NewReader(form.Encode()))
+	req, err := http.NewRequest(method, v.origin+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		v.t.Fatal(err)
 	}
@@ -368,4 +369,161 @@ func TestStreamPage(t *testing.T) {
 	v.expect(path, 200, "2 entries", counts, ">unknown<")
 	v.expect(path+"&asof="+before, 200, "3 entries", "!>unknown<")
 	v.expect(path+"&cursor=nonsense", 400)
+}
+
+// expectNoTrace checks that the node has counted no error and logged no denial.
+func (n *node) expectNoTrace() {
+	n.t.Helper()
+	if stats := n.do("INFO", "errorstats").Text; strings.Contains(stats, "errorstat_") {
+		n.t.Errorf("the node has counted errors:\n%s", stats)
+	}
+	if log := n.do("ACL", "LOG"); len(log.Parts) > 0 {
+		n.t.Errorf("ACL LOG has entries: %s", log)
+	}
+}
+
+func TestPagesShowOnlyReadableNamesAndLeaveNoTrace(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	n.do("CONFIG", "SET", "slowlog-log-slower-than", "0")
+	lease := n.do("LEASE", "GRANT", "600000").Text
+	for _, name := range []string{"team-a:own", "team-b:secret"} {
+		n.do("KSET", name, name, "LEASE", lease)
+		n.do("LOCK", name, "worker", "0", "LEASE", lease)
+		n.do("SEQNEXT", name)
+	}
+	past := n.do("TIMESTAMP").Text
+	// This user's own command in the slow log has a name that it may only write.
+	n.do("ACL", "SETUSER", "team", "on", ">pw", "~*", "+@all")
+	n.do("AUTH", "team", "pw")
+	n.do("SET", "team-b:secret", "team-b:secret")
+	n.do("AUTH", "default", "")
+	for _, rules := range []string{
+		"%R~team-a:* +get +scan +kprefix +kget", "%R~team-a:* %W~* +@all", "%R~team-a:* %R~shared:* +@read", "+@read (%R~team-a:* +get)", "+@all",
+	} {
+		own, selector, _ := strings.Cut(rules, " (")
+		args := append([]string{"ACL", "SETUSER", "team", "reset", "on", ">pw"}, strings.Fields(own)...)
+		if selector != "" {
+			args = append(args, "("+selector)
+		}
+		n.do(args...)
+		v := n.visit()
+		v.send("/ui/login", v.form("/ui/login", "user", "team", "password", "pw"))
+		for _, path := range []string{"", "partitions", "operations", "sequences", "locks", "locks/lock?name=team-a:own", "locks/leases",
+			"locks/lease?id=" + lease, "keys", "keys?q=team", "keys?prefix=team", "keys?db=1", "keys?asof=" + past, "keys/changes?since=0",
+			"keys/key?name=team-a:own", "keys/key?name=team-a:own&asof=" + past} {
+			if _, body := v.send("/ui/"+path, nil); strings.Contains(body, "team-b") || !strings.Contains(body, `id="scope"`) {
+				t.Errorf("with %s, /ui/%s shows another team's name or lacks the user's patterns:\n%s", rules, path, body)
+			}
+		}
+	}
+	n.expectNoTrace()
+	v := n.visit().logIn("default", "")
+	v.send("/ui/login", v.form("/ui/login", "user", "team", "password", "wrong"))
+	if log := n.do("ACL", "LOG"); len(log.Parts) != 1 {
+		t.Errorf("after a failed login, ACL LOG is %s", log)
+	}
+}
+
+func TestEmptyListsSayWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	n.do("LOCK", "a:job", "worker", "600000")
+	n.do("SET", "a:k", "v")
+	n.do("SET", "b:k", "v")
+	n.do("SEQNEXT", "c:other")
+	n.do("ACL", "SETUSER", "two", "on", ">pw", "%R~a:*", "~b:*", "%W~c:*", "+@read")
+	n.do("ACL", "SETUSER", "lister", "on", ">pw", "~z:*", "+@read", "(~* +get)")
+	two := n.visit().logIn("two", "pw")
+	two.expect("/ui/keys", 200, ">a:k<", ">b:k<", ">a:*<", ">b:*<", "!c:*")
+	two.expect("/ui/keys/changes", 403, "/ui/keys/changes?prefix=b%3A")
+	two.expect("/ui/sequences", 200, "None among the names that you may read", "!There are no sequences")
+	n.visit().logIn("lister", "pw").expect("/ui/locks", 200, "You may not inspect 1 lock", "!No lock is held")
+	n.visit().expect("/ui/sequences?q=none&cursor=1", 200, "no further entries", "!No sequence matches", `!id="scope"`)
+}
+
+func TestComparisonsShowEveryChange(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	for i, c := range []struct{ before, after, want string }{
+		{`'SET', k, '{"a":1}'`, `'SET', k, '{"a": 1}'`, "<mark> </mark>"},
+		{`'SET', k, '{"a":1}'`, `'SET', k, '{\n  "a": 1\n}'`, `class="added"`},
+		{`'SET', k, '{"a":1,"b":1}'`, `'SET', k, '{"a":2,"b": 1}'`, "b&#34;:1"},
+		{`'SET', k, '{"a":1,"b":1}'`, `'SET', k, '{"a":2,"b":1}'`, `class="same">  &#34;b&#34;: 1`},
+		{`'SET', k, 'a'`, `'SET', k, 'a\n'`, `class="added"`},
+		{`'SET', k, 'ab'`, `'SET', k, 'a\226\128\139b'`, "<mark>\u200b</mark>"},
+		{`'HSET', k, 'a', 'b'`, `'SET', k, 'a: b'`, "from hash to string"},
+		{`'HSET', k, 'a', '1'`, `'ZADD', k, '1', 'a'`, "from hash to zset"},
+		{`'RPUSH', k, 'a'`, `'SADD', k, 'a'`, "from list to set"},
+		{`'RPUSH', k, '1-1 a=b'`, `'XADD', k, '1-1', 'a', 'b'`, "from list to stream"},
+		{`'HSET', k, 'a: b', 'c'`, `'HSET', k, 'a', 'b: c'`, `class="removed"`},
+		{`'RPUSH', k, 'a\nb'`, `'RPUSH', k, 'a', 'b'`, `class="removed"`},
+		{`'RPUSH', k, 'a\nb'`, `'RPUSH', k, '"a\\nb"'`, `class="removed"`},
+		{`'XADD', k, '1-1', 'a', 'b c=d'`, `'XADD', k, '1-1', 'a', 'b', 'c', 'd'`, `class="removed"`},
+	} {
+		key := fmt.Sprint("k", i)
+		for _, write := range []string{c.before, c.after} {
+			v.do("EVAL", "local k = KEYS[1] redis.call('DEL', k) redis.call("+write+")", "1", key)
+		}
+		v.expect("/ui/keys/key?name="+key, 200, c.want, "!the same as before")
+	}
+}
+
+func TestLargeValuesCanBeReadInFull(t *testing.T) {
+	t.Parallel()
+	n := start(t)
+	n.do("ACL", "SETUSER", "minimal", "on", ">pw", "%R~*", "+kget", "+seqscan")
+	var want []string
+	for i := range 5 {
+		want = append(want, fmt.Sprint("end", i))
+		element := strings.Repeat("x", 100<<10) + want[i]
+		n.do("HSET", "hash", fmt.Sprint(i), element)
+		n.do("RPUSH", "list", element)
+		n.do("XADD", "stream", "*", "f", element)
+	}
+	v := n.visit()
+	for _, key := range []string{"hash", "list", "stream"} {
+		v.expect("/ui/keys/key?name="+key, 200, "Next page")
+		if got := slices.Sorted(slices.Values(v.allPages("/ui/keys/key?name="+key, "Next page", `x(end\d)</[td]d>`))); !slices.Equal(got, want) {
+			t.Errorf("the %s shows %q", key, got)
+		}
+	}
+	// No page ends within a character, also if the user has only KGET.
+	text := strings.Repeat("語", 30_000)
+	n.do("SET", "text", text)
+	for _, v := range []*visitor{v, n.visit().logIn("minimal", "pw")} {
+		if got := strings.Join(v.allPages("/ui/keys/key?name=text", "Next page", `<pre[^>]*>\n(.*)</pre>`), ""); got != text {
+			t.Errorf("the pages have %d bytes of text, want %d", len(got), len(text))
+		}
+	}
+}
+
+func TestChangesCanAllBeRead(t *testing.T) {
+	t.Parallel()
+	v := start(t, "--partitions", "3").visit()
+	var want []string
+	for _, keys := range []int{30, 450, 1, 199, 1} {
+		args := []string{"MSET"}
+		for range keys {
+			want = append(want, fmt.Sprintf("e%03d", len(want)))
+			args = append(args, want[len(want)-1], "v")
+		}
+		v.do(args...)
+	}
+	got := v.allPages("/ui/keys/changes?since=-1h", "Later changes", `>(e\d{3})<`)
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("the pages show %q", got)
+	}
+}
+
+func TestLongestHoldsComeFirst(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	for i := range 60 {
+		v.do("LOCK", "job", fmt.Sprint("owner-", 99-i), "600000", "SHARED")
+	}
+	v.expect("/ui/locks", 200, "owner-99", "!owner-40")
+	if got := v.allPages("/ui/locks/lock?name=job", "Show all", `<th class="name">(owner-40)<`); len(got) != 1 {
+		t.Errorf("the newest hold appears %d times, want once", len(got))
+	}
 }

@@ -10,10 +10,13 @@ import (
 	"kahuna/tests/framework/wire"
 )
 
-var program string
+var (
+	root    = filepath.Join("..", "..")
+	program string
+)
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, filepath.Join("..", ".."), &program))
+	os.Exit(framework.Main(m, root, &program))
 }
 
 // node is a server with a connection as the default user.
@@ -25,11 +28,21 @@ type node struct {
 
 func start(t *testing.T, args ...string) *node {
 	t.Helper()
-	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: t.TempDir(), Args: args})
+	return startProgram(t, program, args...)
+}
+
+func startProgram(t *testing.T, binary string, args ...string) *node {
+	t.Helper()
+	s, err := framework.Start(framework.ServerConfig{Binary: binary, Dir: t.TempDir(), Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Kill)
+	return connect(t, s)
+}
+
+func connect(t *testing.T, s *framework.Server) *node {
+	t.Helper()
 	conn, err := wire.Dial(s.Listen, time.Minute)
 	if err != nil {
 		t.Fatal(err)
