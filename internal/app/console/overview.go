@@ -25,7 +25,8 @@ func (r *request) status(options ...string) (*health.Report, error) {
 	}
 	// The command's time is mostly spent waiting for other nodes, and its cost follows the number
 	// of partitions.
-	r.busy, r.Nodes = 0, report.Nodes
+	r.busy = 0
+	r.OtherNodes = slices.DeleteFunc(slices.Clone(report.Nodes), func(n health.Node) bool { return !n.Up || n.DisplayName() == report.SeenBy })
 	r.refresh = refreshMin + time.Duration(len(report.Partitions))*3*time.Millisecond
 	return report, nil
 }

@@ -38,8 +38,8 @@ type request struct {
 	// same moment later.
 	AsOf     string
 	AsOfTime time.Time
-	// Nodes are the cluster's nodes if the page has read the status.
-	Nodes []health.Node
+	// OtherNodes are the running nodes besides this one, if the page has read the status.
+	OtherNodes []health.Node
 
 	Data    any
 	Problem *problem
