@@ -1,7 +1,6 @@
 package health
 
 import (
-	"slices"
 	"strings"
 
 	"kahuna/internal/cluster/placement"
@@ -11,6 +10,7 @@ import (
 // docs/operations/runbook.md.
 func (r *Report) NextStep() string {
 	down := strings.Join(r.NodesDown(), ", ")
+	full := strings.Join(nodesWhere(r, func(n *Node) bool { return n.Up && n.WritesRefused }), ", ")
 	drained := r.firstWhere(func(n *Node) bool { return n.Status == placement.Draining.String() })
 	unreachable := r.firstWhere(func(n *Node) bool { return n.UnreachableAt != "" })
 	lacksNodes := len(r.PartitionsWith(Degraded)) > 0 && r.CaughtUp
@@ -26,10 +26,12 @@ func (r *Report) NextStep() string {
 	case unreachable != nil:
 		return "Correct the advertise-host of " + unreachable.DisplayName() + " and restart it, or open the firewall: the node is running, " +
 			"but the others cannot reach it at " + unreachable.UnreachableAt + ", which it advertises (runbook: KahunaNodeDown)."
+	case r.Verdict == Unavailable && down != "" && full != "":
+		return "Free disk space on " + full + ", and start " + down + " or repair the network (runbook: KahunaUnavailable)."
 	case r.Verdict == Unavailable && down != "":
 		return "Start " + down + ", or repair the network; no data is lost while the disks survive. " +
 			"If they are gone, use kahuna recover or restore a backup (runbook: KahunaUnavailable)."
-	case slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Up && n.WritesRefused }):
+	case full != "":
 		return "Free disk space or enlarge the disk; writes then resume (runbook: KahunaWritesRefused)."
 	case r.Verdict == Unavailable && len(r.Replacements) > 1:
 		return "Several disks were replaced. If this lasts, a majority of some partition's disks is gone: " +

@@ -81,3 +81,13 @@ func TestNamesakesAreToldApart(t *testing.T) {
 		t.Errorf("the nodes are %q", got)
 	}
 }
+
+func TestNoRecoveryIsAdvisedWhileADiskIsFull(t *testing.T) {
+	v := healthyView(t, 3)
+	v.fill("n2")
+	v.stop("n3")
+	v.groups[1].Stuck = true
+	if step := v.evaluate().NextStep(); !strings.HasPrefix(step, "Free disk space on n2, and start n3") || strings.Contains(step, "recover") {
+		t.Errorf("the next step is %q", step)
+	}
+}
