@@ -46,7 +46,7 @@ func TestBackupToS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s3.Close()
-	prefix := strings.Repeat("long-", 40)
+	prefix := strings.Repeat("long/", 30) + "path" // The page must not cut the location.
 	target := "s3://" + s3server.Bucket + "/" + prefix
 	v := start(t, "--backup-target", target, "--backup-s3-endpoint", "http://"+s3.Addr,
 		"--backup-s3-access-key", s3server.AccessKey, "--backup-s3-secret-key", s3server.SecretKey).visit()
@@ -55,7 +55,7 @@ func TestBackupToS3(t *testing.T) {
 		t.Fatalf("the backup was not started:\n%s", body)
 	}
 	body := v.await("/ui/operations", `"State">complete`)
-	location := regexp.MustCompile(`"Location"><div[^>]*>([^<]+)`).FindStringSubmatch(body)[1]
+	location := regexp.MustCompile(`"State">complete</td>\n.*"Location"><div[^>]*>([^<]+)`).FindStringSubmatch(body)[1]
 	object := strings.TrimPrefix(location, "s3://"+s3server.Bucket+"/")
 	if _, err := s3.Client.StatObject(t.Context(), s3server.Bucket, object, minio.StatObjectOptions{}); err != nil {
 		t.Errorf("the page shows the location %s: %v", location, err)

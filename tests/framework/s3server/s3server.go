@@ -89,7 +89,9 @@ func (s *Server) awaitReady() error {
 		_ = s.Client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{}) // It may exist from the last round.
 		_, err := s.Client.PutObject(ctx, Bucket, "ready", strings.NewReader("x"), 1, minio.PutObjectOptions{})
 		if err == nil {
-			return nil
+			// The first object makes the server create volumes, for which the second can wait over ten seconds.
+			_, err = s.Client.PutObject(ctx, Bucket, "ready", strings.NewReader("y"), 1, minio.PutObjectOptions{})
+			return err
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):
