@@ -268,7 +268,7 @@ const steps = {
     await redis("BACKUP", "NOW");
     await see(page, '#backups [data-label="State"]', "complete");
     await redis("LOCK", "narrow", "worker-7.build.example:6f1c2a9e-4b7d-4c1e-9a55-0d3e8f2b7c41", "600000");
-    for (const path of ["locks", "locks/lock?name=narrow", "locks/lock?name=deploy", "sequences", "operations", "partitions", "keys/changes?since=0"]) {
+    for (const path of ["", "locks", "locks/lock?name=narrow", "locks/lock?name=deploy", "sequences", "operations", "partitions", "keys/changes?since=0"]) {
       await page.goto(`${origin}/ui/${path}`);
       const cut = await page.locator(".scroll, .wrapped").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth).length);
       assert.equal(cut, 0, path);

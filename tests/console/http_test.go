@@ -434,6 +434,8 @@ func TestEmptyListsSayWhatIsMissing(t *testing.T) {
 	n.do("SEQNEXT", "c:other")
 	n.do("ACL", "SETUSER", "two", "on", ">pw", "%R~a:*", "~b:*", "%W~c:*", "+@read")
 	n.do("ACL", "SETUSER", "lister", "on", ">pw", "~z:*", "+@read", "(~* +get)")
+	n.do("ACL", "SETUSER", "one", "on", ">pw", "%R~a:*", "+@read")
+	n.visit().logIn("one", "pw").expect("/ui/keys?q=gone", 200, "key?name=a%3Agone", "changes?prefix=a%3Agone&amp;since=-1h")
 	two := n.visit().logIn("two", "pw")
 	two.expect("/ui/keys", 200, ">a:k<", ">b:k<", ">a:*<", ">b:*<", "!c:*")
 	two.expect("/ui/keys/changes", 403, "/ui/keys/changes?prefix=b%3A")
@@ -452,6 +454,7 @@ func TestComparisonsShowEveryChange(t *testing.T) {
 		{`'SET', k, '{"a":1,"b":1}'`, `'SET', k, '{"a":2,"b":1}'`, `class="same">  &#34;b&#34;: 1`},
 		{`'SET', k, 'a'`, `'SET', k, 'a\n'`, `class="added"`},
 		{`'SET', k, 'ab'`, `'SET', k, 'a\226\128\139b'`, "<mark>\u200b</mark>"},
+		{`'SET', k, '\195\169'`, `'SET', k, 'e\204\129'`, "<mark>"},
 		{`'HSET', k, 'a', 'b'`, `'SET', k, 'a: b'`, "from hash to string"},
 		{`'HSET', k, 'a', '1'`, `'ZADD', k, '1', 'a'`, "from hash to zset"},
 		{`'RPUSH', k, 'a'`, `'SADD', k, 'a'`, "from list to set"},

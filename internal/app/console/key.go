@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/aymanbagabas/go-udiff"
+	"golang.org/x/text/unicode/norm"
 )
 
 const (
@@ -209,7 +210,8 @@ var invisible = regexp.MustCompile(`[\pZ\p{Cf}]`)
 // markChange marks the characters in which two lines differ, if the difference is hard to see.
 func markChange(removed, added *diffLine) {
 	from, to := removed.Text, added.Text
-	hardToSee := len(from) > briefBytes || invisible.ReplaceAllString(from, "") == invisible.ReplaceAllString(to, "")
+	visible := func(s string) string { return norm.NFC.String(invisible.ReplaceAllString(s, "")) }
+	hardToSee := len(from) > briefBytes || visible(from) == visible(to)
 	if !hardToSee || !utf8.ValidString(from) || !utf8.ValidString(to) {
 		return
 	}

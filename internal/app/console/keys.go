@@ -52,7 +52,7 @@ func keysPage(r *request) (any, error) {
 		list.Prefix = r.Param("prefix") // A search can include the user's own prefix.
 	}
 	list.Path = folders(list.Prefix)
-	list.Exact = r.Param("prefix") + strings.TrimPrefix(parseField(r.Param("q")), r.Param("prefix"))
+	list.Exact = r.prefix() + strings.TrimPrefix(parseField(r.Param("q")), r.prefix())
 	// SCAN omits the names that the user may not read, where KPREFIX fails.
 	browses := r.Param("q") == "" && (r.May("KPREFIX", list.Prefix) || !r.May("SCAN", "0"))
 	described, err := r.beginAsOf()
