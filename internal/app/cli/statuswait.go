@@ -68,7 +68,7 @@ func outlastRemoval(addrs []string, fetch func(addrs []string) (*health.Report, 
 // stayingAddresses returns the client addresses of the members that are not leaving, if a leaving node has made the report.
 func stayingAddresses(r *health.Report) (addrs []string) {
 	leaving := placement.Leaving.String()
-	if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.DisplayName() == r.SeenBy && n.Status == leaving }) {
+	if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.Name == r.SeenBy && n.Status == leaving }) {
 		return nil
 	}
 	for _, n := range r.Nodes {

@@ -52,9 +52,9 @@ func newPartitionMap(r *health.Report) partitionMap {
 	for _, n := range r.Nodes {
 		m.Lanes = append(m.Lanes, mapLane{
 			Node:  n,
-			Leads: cells(partitions, func(p *health.Partition) int { return heightIf(p.Leader == n.DisplayName(), 100) }),
+			Leads: cells(partitions, func(p *health.Partition) int { return heightIf(p.DisplayLeader() == n.DisplayName(), 100) }),
 			Follows: cells(partitions, func(p *health.Partition) int {
-				return heightIf(p.Leader != n.DisplayName() && slices.Contains(p.Replicas, n.DisplayName()), 100)
+				return heightIf(p.DisplayLeader() != n.DisplayName() && slices.Contains(p.DisplayReplicas(), n.DisplayName()), 100)
 			}),
 		})
 	}
@@ -85,7 +85,7 @@ func cells(partitions []health.Partition, height func(*health.Partition) int) st
 func describePartition(p *health.Partition) string {
 	state := p.Problem
 	if p.Verdict == health.Healthy {
-		state = "is led by " + p.Leader
+		state = "is led by " + p.DisplayLeader()
 	}
 	return fmt.Sprintf("Partition %d %s\nSlots %d to %d, %s operations per second", p.ID, state, p.FirstSlot, p.LastSlot, formatNumber(p.OpsPerSec))
 }

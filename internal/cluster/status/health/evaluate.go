@@ -96,6 +96,14 @@ func (v *view) partition(i int) Partition {
 	if g.Leader != "" {
 		p.Leader = v.state.DisplayName(g.Leader)
 	}
+	if len(v.sharedNames) > 0 {
+		p.LeaderLabel, p.ReplicaLabels = p.Leader, p.Replicas
+		p.Leader, p.Replicas = v.plainName(g.Leader), make([]string, len(assigned))
+		for j, id := range assigned {
+			p.Replicas[j] = v.plainName(id)
+		}
+		slices.Sort(p.Replicas)
+	}
 	if i > 0 {
 		r := &v.state.Ranges[i-1]
 		p.FirstSlot, p.LastSlot = int(r.From.Slot), r.LastSlot()

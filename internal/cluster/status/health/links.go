@@ -59,13 +59,3 @@ func (v *view) checkRelay(self string, peers map[string]stopState, links []rpc.B
 	}
 	return false, nil
 }
-
-// addUnreachableCallers marks the nodes that count as down although they have called another node. callers has their
-// advertised addresses by their IDs.
-func (r *Report) addUnreachableCallers(callers map[string]string) {
-	for i := range r.Nodes {
-		if n := &r.Nodes[i]; !n.Up {
-			n.UnreachableAt = cmp.Or(n.UnreachableAt, callers[n.ID])
-		}
-	}
-}

@@ -34,6 +34,20 @@ func markNamesakes(s *placement.State) (marked *placement.State, shared map[stri
 // DisplayName returns how the rest of the report refers to the node.
 func (n *Node) DisplayName() string { return cmp.Or(n.Label, n.Name) }
 
+// DisplayLeader returns the display name of the leader, or "".
+func (p Partition) DisplayLeader() string { return cmp.Or(p.LeaderLabel, p.Leader) }
+
+// DisplayReplicas returns the display names of the replicas' nodes.
+func (p Partition) DisplayReplicas() []string {
+	if p.ReplicaLabels != nil {
+		return p.ReplicaLabels
+	}
+	return p.Replicas
+}
+
+// plainName returns the name of a node without a label, for the fields that programs compare with Node.Name.
+func (v *view) plainName(id string) string { return cmp.Or(v.sharedNames[id], v.state.DisplayName(id)) }
+
 // argument returns a word that selects the node in a command.
 func (n *Node) argument() string {
 	plain := func(r rune) bool { return strings.ContainsRune("-._0123456789", r) || 'a' <= r|0x20 && r|0x20 <= 'z' }

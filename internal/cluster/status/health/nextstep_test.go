@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -46,14 +47,28 @@ func TestWrongAddressIsNamed(t *testing.T) {
 	v := healthyView(t, 3)
 	v.stop("n3")
 	r := v.evaluate()
-	r.addUnreachableCallers(map[string]string{"n2": "returned:1"})
+	r.addUnreachableCallers(map[string]string{"n2": "returned:1"}, "n1")
 	if step := r.NextStep(); !strings.HasPrefix(step, "Restart n3") {
 		t.Errorf("for a silent node, the next step is %q", step)
 	}
-	r.addUnreachableCallers(map[string]string{"n3": "wrong:1"})
-	r.addUnreachableCallers(nil)
+	r.addUnreachableCallers(map[string]string{"n3": "wrong:1"}, "n1")
+	r.addUnreachableCallers(nil, "n1")
 	if step := r.NextStep(); !strings.Contains(step, "advertise-host of n3") || !strings.Contains(step, "wrong:1") {
 		t.Errorf("for a node that calls, the next step is %q", step)
+	}
+	r.addUnreachableCallers(map[string]string{"n1": "own:1"}, "n1")
+	if step := r.NextStep(); !strings.Contains(step, "advertise-host of n1") {
+		t.Errorf("at the node with the wrong address, the next step is %q", step)
+	}
+}
+
+func TestStartingNodeIsNoUnreachableCaller(t *testing.T) {
+	var l callerLog
+	for i, want := range []int{0, 1, 1, 0} {
+		l.observe(map[string]string{"a": "a:1", "b": "b:1"}, func(id string) bool { return id == "b" || i == 3 })
+		if len(l.unreachable) != want {
+			t.Errorf("interval %d: got %v", i, l.unreachable)
+		}
 	}
 }
 
@@ -72,6 +87,9 @@ func TestNamesakesAreToldApart(t *testing.T) {
 		if strings.Count(all, want) != count {
 			t.Errorf("want %q %d times in\n%s", want, count, all)
 		}
+	}
+	if p := r.Partitions[1]; fmt.Sprint(p.Replicas, p.DisplayReplicas()) != "[a b db web] [a b db (n3) web]" {
+		t.Errorf("the partition is %+v", p)
 	}
 	var got []string
 	for _, n := range r.Nodes {

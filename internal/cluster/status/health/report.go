@@ -32,7 +32,7 @@ func (v Verdict) Severity() int {
 
 // Report is the state of the cluster as one node sees it. Its JSON form is the reply to CLUSTER
 // STATUS and the output of kahuna status --json, so fields may be added but not changed. Nodes are
-// identified by their display names, and times are Unix milliseconds.
+// identified by their names, and times are Unix milliseconds.
 type Report struct {
 	Verdict  Verdict  `json:"verdict"`
 	Reason   string   `json:"reason"`
@@ -101,7 +101,7 @@ type Node struct {
 	Up      bool   `json:"up"`
 	// Replaced is set if another member has taken over the peer address, usually with an empty disk.
 	Replaced bool `json:"replaced,omitempty"`
-	// UnreachableAt is the peer address that a node advertises, if it counts as down although it calls other nodes.
+	// UnreachableAt is the peer address that a node advertises, if the nodes that it calls cannot reach it there.
 	UnreachableAt string `json:"unreachable_at,omitempty"`
 	// Drained is set if a draining node may be stopped. It can still hold replicas that no other node could take.
 	Drained bool `json:"drained,omitempty"`
@@ -163,6 +163,9 @@ type Partition struct {
 	LastSlot  int      `json:"last_slot"`
 	Leader    string   `json:"leader"` // "" if there is none
 	Replicas  []string `json:"replicas"`
+	// LeaderLabel and ReplicaLabels have the display names, if some members of the cluster share a name.
+	LeaderLabel   string   `json:"leader_label,omitempty"`
+	ReplicaLabels []string `json:"replica_labels,omitempty"`
 	// UnderReplicated is set if a replica is missing, unreachable, catching up or on a full disk.
 	UnderReplicated bool    `json:"under_replicated"`
 	Bytes           uint64  `json:"bytes"`

@@ -7,7 +7,6 @@ package health
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -71,8 +70,7 @@ type Service struct {
 	resources map[string]Resources // the last that each other member has reported
 	quorumAt  time.Time            // when the meta group was last seen with a quorum
 	stop      stopState
-	// unreachableCallers is the last result of Deps.Callers, without the nodes that this node can reach. It is immutable.
-	unreachableCallers map[string]string
+	callers   callerLog
 	// stopReason is why the node waits in AwaitSafeStop, or "" if it does not.
 	stopReason string
 }
@@ -126,8 +124,7 @@ func (s *Service) Run(ctx context.Context) {
 		s.mu.Lock()
 		now = s.deps.Clock.Wall()
 		if s.deps.Callers != nil {
-			s.unreachableCallers = s.deps.Callers()
-			maps.DeleteFunc(s.unreachableCallers, func(id, _ string) bool { return s.reachable(id) })
+			s.callers.observe(s.deps.Callers(), s.reachable)
 		}
 		s.traffic.add(traffic, now)
 		s.commits.add(s.deps.Commits())
@@ -149,7 +146,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 		own.Commits = s.commits.recent(deps.Commits())
 		own.Users = s.users.recent(deps.Users(), deps.Clock.Mono())
 	}
-	own.Stop, own.UnreachableCallers = s.stop, s.unreachableCallers
+	own.Stop, own.UnreachableCallers = s.stop, s.callers.unreachable
 	if req.Traffic {
 		own.Traffic = slices.Clone(s.traffic.samples)
 	}
@@ -267,7 +264,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), found)
 	for _, node := range summaries {
 		r.addTransactions(node)
-		r.addUnreachableCallers(node.UnreachableCallers)
+		r.addUnreachableCallers(node.UnreachableCallers, s.deps.NodeID)
 	}
 	r.Users = sumUsers(summaries)
 	if traffic {
@@ -297,7 +294,7 @@ func (s *Service) report(v *view, found findings) *Report {
 		n.Resources = own
 	}
 	r := v.evaluate()
-	r.SeenBy, r.Time, r.Events, r.Backup = v.state.DisplayName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
+	r.SeenBy, r.Time, r.Events, r.Backup = v.plainName(s.deps.NodeID), now.UnixMilli(), s.events.newestFirst(), backup
 	if s.deps.SentinelMaster != nil {
 		r.SentinelMaster = s.deps.SentinelMaster()
 	}

@@ -35,7 +35,6 @@ func (v Voter) Dependable() bool { return v.CaughtUp && !v.DiskFull }
 // Groups returns the meta group, followed by the partitions in the order of s.Ranges. It combines
 // this node's own polls with the last Summary, and does not block.
 func (m *Monitor) Groups(s *placement.State, unreachable func(node string) bool) []Group {
-	m.Refresh(false) // A single node has no peer whose polls would do that.
 	// The survey needs this long to reach every node.
 	oldest := m.cfg.Clock.Mono() - liveFor - time.Duration(len(s.Members())/surveyNodesMax)*PollInterval
 	summary := m.summary.Load()
