@@ -140,9 +140,11 @@ func (s *localStatus) update(r placement.ReplicaReport, now time.Duration) {
 
 func similar(a, b *placement.ReplicaReport) bool {
 	sameState := a.Leads == b.Leads && a.Empty == b.Empty && a.Stuck == b.Stuck
-	return sameState && a.Term == b.Term && a.Applied == b.Applied && (a.Measured > 0) == (b.Measured > 0) &&
-		near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10) && near(a.WritesPerSec, b.WritesPerSec, 10) &&
-		fsm.Compare(a.HalfLoad, b.HalfLoad) == 0 && fsm.Compare(a.HalfSize, b.HalfSize) == 0 && slices.Equal(a.Members, b.Members)
+	sameLog := a.Term == b.Term && a.Applied == b.Applied && slices.Equal(a.Members, b.Members)
+	sameHalves := (a.Measured > 0) == (b.Measured > 0) && fsm.Compare(a.HalfLoad, b.HalfLoad) == 0 && fsm.Compare(a.HalfSize, b.HalfSize) == 0
+	nearLoad := near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10) && near(a.WritesPerSec, b.WritesPerSec, 10)
+	sameMeasurements := sameHalves && nearLoad
+	return sameState && sameLog && sameMeasurements
 }
 
 // near reports whether a and b differ by at most an eighth or by at most amount.

@@ -89,8 +89,9 @@ func (s *summarySource) update(groups []Group) {
 }
 
 func similarGroups(a, b *Group) bool {
-	return a.Leader == b.Leader && a.Term == b.Term && a.Stuck == b.Stuck && slices.Equal(a.Voters, b.Voters) &&
-		near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10)
+	sameLeadership := a.Leader == b.Leader && a.Term == b.Term && a.Stuck == b.Stuck
+	nearLoad := near(a.Bytes, b.Bytes, 1<<20) && near(a.OpsPerSec, b.OpsPerSec, 10)
+	return sameLeadership && nearLoad && slices.Equal(a.Voters, b.Voters)
 }
 
 // since returns the changes after known. It returns all groups if known is from another run of the
