@@ -123,10 +123,10 @@ func shellLocks(t *testing.T, s *framework.Server) {
 		t.Fatal(err)
 	}
 	awaitLine(t, c, "job:a", 1)
-	prints(t, s, `LOCK +MODE +STATE +OWNER +TOKEN +TIME +HELD\n`+
-		`job:a +exclusive +held +ann\\x1b +\d+ .* left +\d.*s\n`+
-		`job:a +shared +waiting #1 +dee +- .* waited +-\n`+
-		`job:b +permits 1/3 +held +bob +\d+ +lease \d+ +\d.*s\n`, 0, "locks", "job:*")
+	prints(t, s, `LOCK +MODE +STATE +OWNER +TOKEN +TIME\n`+
+		`job:a +exclusive +held +ann\\x1b +\d+ .* left \(held for \d.*s\)\n`+
+		`job:a +shared +waiting #1 +dee +- .* waited\n`+
+		`job:b +permits 1/3 +held +bob +\d+ +lease \d+ \(held for \d.*s\)\n`, 0, "locks", "job:*")
 	prints(t, s, `{"holders":\[{"held-ms":\d{1,6},"owner":"cy","token":\d+,"ttl-ms":\d+}\],"mode":"exclusive","name":"other","permits":1,"queue":\[\],"waiting":0}\n`,
 		0, "locks", "o*", "--json")
 	for name, silent := range map[string]bool{"other": true, "job:b": false} { // The second has another number of permits.

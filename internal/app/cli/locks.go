@@ -32,7 +32,7 @@ func locks(c *session) error {
 	}
 	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
 	if !c.Bool("json") {
-		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME\tHELD")
+		fmt.Fprintln(table, "LOCK\tMODE\tSTATE\tOWNER\tTOKEN\tTIME")
 	}
 	for batch := range slices.Chunk(names, locksAtOnce) {
 		views, err := lockViews(c, batch)
@@ -126,15 +126,15 @@ func (l lockView) writeRows(table *tabwriter.Writer) {
 			left = fmt.Sprint("lease ", lease.Int)
 		}
 		token := fieldOf(&h, "token").Int
-		fmt.Fprintf(table, "%s\t%s\theld\t%s\t%d\t%s\t%s\n", name, mode, text.Escape(fieldOf(&h, "owner").Text), token, left,
+		fmt.Fprintf(table, "%s\t%s\theld\t%s\t%d\t%s (held for %s)\n", name, mode, text.Escape(fieldOf(&h, "owner").Text), token, left,
 			text.Millis(lockrun.HeldMilli(token, l.now)))
 	}
 	for i, w := range l.queue {
-		fmt.Fprintf(table, "%s\t%s\twaiting #%d\t%s\t-\t%s waited\t-\n", name, fieldOf(&w, "mode").Text, i+1,
+		fmt.Fprintf(table, "%s\t%s\twaiting #%d\t%s\t-\t%s waited\n", name, fieldOf(&w, "mode").Text, i+1,
 			text.Escape(fieldOf(&w, "owner").Text), text.Millis(fieldOf(&w, "waited-ms").Int))
 	}
 	if more := fieldOf(l.info, "waiting").Int - int64(len(l.queue)); more > 0 {
-		fmt.Fprintf(table, "%s\t-\twaiting\t(%d not listed)\t-\t-\t-\n", name, more)
+		fmt.Fprintf(table, "%s\t-\twaiting\t(%d not listed)\t-\t-\n", name, more)
 	}
 }
 
