@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kahuna/internal/cluster/partition/locktable"
@@ -21,6 +22,7 @@ func (l *scriptedLeader) writeOnce(t *testing.T, delay time.Duration) {
 	if out := l.s.router.Do(t.Context(), []op.Op{wanted})[0]; out.Err != nil {
 		t.Fatal(out.Err)
 	}
+	synctest.Wait() // A slow write starts the leader monitor, which knows no leader until its first probe returns.
 }
 
 // withFirstWrite runs a test in which the leader responds to a write with res after a delay, and grants every call.
