@@ -132,7 +132,8 @@ func (p *Oldest[T]) Add(v T) {
 	p.all, p.bytes = all, p.bytes+bytes
 	if len(p.all) > p.cutAt || p.maxBytes > 0 && p.bytes > p.cutBytes {
 		p.cut()
-		p.cutAt, p.cutBytes = len(p.all)+p.limit, p.bytes+p.maxBytes
+		// One timestamp can exceed the limits by far. Doubling keeps the sorts of its elements from taking quadratic time.
+		p.cutAt, p.cutBytes = 2*max(len(p.all), p.limit), 2*max(p.bytes, p.maxBytes)
 	}
 }
 

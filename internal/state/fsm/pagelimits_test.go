@@ -199,6 +199,25 @@ func TestOldest(t *testing.T) {
 	}
 }
 
+// A page holds a whole transaction, however small its limits are.
+func TestOldestSortsALargeTransactionRarely(t *testing.T) {
+	const elements = 2000
+	size := func(*int) (op.Timestamp, int) { return 1, 10 }
+	for _, limits := range [][2]int{{1, 0}, {1 << 20, 1}} {
+		comparisons := 0
+		p := NewOldest(limits[0], limits[1], op.MaxTimestamp, size, func(a, b *int) int {
+			comparisons++
+			return cmp.Compare(*a, *b)
+		})
+		for i := range elements {
+			p.Add(i * 7919 % elements)
+		}
+		if kept := p.Take(); len(kept) != elements || comparisons > 50*elements {
+			t.Errorf("limits %v: %d comparisons have kept %d of %d elements", limits, comparisons, len(kept), elements)
+		}
+	}
+}
+
 func TestChangesCountKeysAndValues(t *testing.T) {
 	r := replicaAt(t, op.V3)
 	r.do(RequestBatch{set("a", "12"), set("b", "12"), set("c", "12")})
