@@ -8,7 +8,7 @@ func init() {
 
 // Changes lists the versions written after Since and up to the timestamp of the read. It must run
 // as a snapshot read. If the limits cut the list, the oldest versions are returned. Versions with
-// the same timestamp are never separated, so a result may exceed the limits.
+// the same timestamp are separated only by Next, so a result may exceed the limits.
 //
 // A write can replace a key that has expired or was flushed, and has no tombstone yet. From cluster
 // version 4 on, the list then has a deletion before that write. The deletion has the timestamp of the

@@ -39,7 +39,7 @@ func spanSize(from, to Position) int { return 2*nameBytes + len(from.Name) + len
 func ResultSize(r *Result) int {
 	n := headBytes + len(r.Value)
 	for i := range r.Items {
-		n += headBytes + r.Items[i].DataBytes()
+		n += ItemSize(&r.Items[i])
 	}
 	for i := range r.Sub {
 		n += ResultSize(&r.Sub[i])
@@ -49,3 +49,6 @@ func ResultSize(r *Result) int {
 	}
 	return n
 }
+
+// ItemSize returns the part of ResultSize that one item takes.
+func ItemSize(it *Item) int { return headBytes + it.DataBytes() }

@@ -7,4 +7,4 @@ import (
 )
 
 // A forwarded request and its response each fit into a frame, with a megabyte for their headers.
-const _ = uint64(transport.DefaultFrameBytesMax - max(router.EntryBytesMax, fsm.ResultBytesMax) - 1<<20)
+const _ = uint64(transport.DefaultFrameBytesMax - max(router.EntryBytesMax, fsm.ResultBytesMax, fsm.ChangesBytesMax) - 1<<20)

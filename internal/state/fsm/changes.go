@@ -14,6 +14,10 @@ import (
 // keys and few changes cannot make it slow.
 const changeRowsMax = 100_000
 
+// ChangesBytesMax limits the result of one Changes, which must fit into a network frame. It leaves room for names
+// beside the collections and previous values, which have the limit ResultBytesMax.
+const ChangesBytesMax = ResultBytesMax + 2<<20
+
 // changes lists the versions written in a range without the change index (see indexedChanges). It
 // visits every key with the prefix and reads the history of those that have changed.
 func changes(r mvcc.Reader, at, safe op.Timestamp, o *op.Changes) (op.Result, error) {
@@ -83,7 +87,35 @@ func (l *lister) result() (op.Result, error) {
 	if err != nil {
 		return op.Result{}, err
 	}
-	return op.Result{Done: true, TS: upTo, Next: l.next, Items: c.items}, nil
+	res := op.Result{Done: true, TS: upTo, Next: l.next, Items: c.items}
+	divide(&res, ChangesBytesMax)
+	return res, nil
+}
+
+// divide ends a result at the position where it would exceed bytesMax, as one transaction can. The reader resumes there.
+// It keeps all versions of the first name.
+func divide(res *op.Result, bytesMax int) {
+	size := op.ResultSize(res)
+	if size <= bytesMax {
+		return
+	}
+	type part struct {
+		op.Position
+		bytes int
+	}
+	parts := make([]part, len(res.Items))
+	for i := range res.Items {
+		it := &res.Items[i]
+		parts[i] = part{op.Position{Slot: op.Slot(it.Key), Name: it.Key}, op.ItemSize(it)}
+	}
+	slices.SortFunc(parts, func(a, b part) int { return Compare(a.Position, b.Position) })
+	for i := len(parts) - 1; size > bytesMax && !bytes.Equal(parts[i].Name, parts[0].Name); i-- {
+		size -= parts[i].bytes
+		res.Next = &parts[i].Position
+	}
+	if res.Next != nil {
+		res.Items = slices.DeleteFunc(res.Items, func(it op.Item) bool { return !InRange(it.Key, op.Position{}, *res.Next) })
+	}
 }
 
 func measureVersion(v *mvcc.Version) (op.Timestamp, int) {

@@ -218,6 +218,40 @@ func TestOldestSortsALargeTransactionRarely(t *testing.T) {
 	}
 }
 
+// A follower could never read a result that exceeds a network frame, so its watches would stop.
+func TestChangesOfALargeTransactionComeInParts(t *testing.T) {
+	const keyBytes, keys = 8000, ChangesBytesMax / 8000 * 3 / 2
+	rows, read := keyRows(t, keys, keyBytes), 0
+	for from := new(op.Position); from != nil; {
+		res, err := Read(rows, 2000, &op.Changes{Space: op.SpaceKey, From: *from, Limit: 1})
+		if size := op.ResultSize(&res); err != nil || size > ChangesBytesMax || len(res.Items) == 0 {
+			t.Fatalf("a result has %d changes in %d bytes (%v)", len(res.Items), size, err)
+		}
+		read, from = read+len(res.Items), res.Next
+	}
+	expectEqual(t, "changes", read, keys)
+}
+
+func TestDividedResultsHaveEachVersionOnce(t *testing.T) {
+	var all []op.Item
+	for i := range 60 {
+		all = append(all, op.Item{Key: fmt.Appendf(nil, "{%d}%d", i%5, i%20), TS: op.Timestamp(i)})
+	}
+	for _, bytesMax := range []int{1, 1000, 3000} {
+		var got []op.Item
+		for from := new(op.Position); from != nil; {
+			res := op.Result{Items: slices.DeleteFunc(slices.Clone(all), func(it op.Item) bool { return !InRange(it.Key, *from, op.Position{}) })}
+			divide(&res, bytesMax)
+			if n := len(res.Items); n == 0 || n > 3 && op.ResultSize(&res) > bytesMax {
+				t.Fatalf("limit %d: a result has %d versions in %d bytes", bytesMax, n, op.ResultSize(&res))
+			}
+			got, from = append(got, res.Items...), res.Next
+		}
+		slices.SortFunc(got, func(a, b op.Item) int { return cmp.Compare(a.TS, b.TS) })
+		expectEqual(t, bytesMax, fmt.Sprint(got), fmt.Sprint(all))
+	}
+}
+
 func TestChangesCountKeysAndValues(t *testing.T) {
 	r := replicaAt(t, op.V3)
 	r.do(RequestBatch{set("a", "12"), set("b", "12"), set("c", "12")})
