@@ -2,7 +2,6 @@ package kvcopy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
@@ -207,10 +206,9 @@ func (im *importer) commitAll(ctx context.Context) error {
 	return im.finish(im.changes...)
 }
 
-// batchesMayHelp reports whether a transaction has failed for its size or its duration.
+// batchesMayHelp reports whether a transaction has failed for its size or by repeated conflicts.
 func batchesMayHelp(err error) bool {
-	tookTooLong := remote.HasPrefix(err, "CONFLICT") || errors.Is(err, context.DeadlineExceeded)
-	return tookTooLong || tooLarge(err) && !elementError.MatchString(err.Error())
+	return remote.HasPrefix(err, "CONFLICT") || tooLarge(err) && !elementError.MatchString(err.Error())
 }
 
 // finish counts entries whose outcomes are final.

@@ -82,7 +82,7 @@ func TestImportWithLostReplies(t *testing.T) {
 
 func TestDifferencesShareATransaction(t *testing.T) {
 	f := start(t)
-	lines := append(settings("k", 3*batchKeysMax, "old"), collection(kvfile.List, 20, batchCostMax/10)...)
+	lines := append(settings("k", 3*batchKeysMax, "old"), collection(kvfile.List, 4, batchCostMax/10)...)
 	imports := func(o ImportOptions, want counts, wantCommits int) {
 		t.Helper()
 		if n := f.commits(func() { f.imports(o, file(lines...), want) }); n != wantCommits || (f.divided != nil) != (n > 1) {
@@ -104,15 +104,20 @@ func TestDifferencesShareATransaction(t *testing.T) {
 }
 
 func TestOnlyAnAtomicImportMakesAHugeTransaction(t *testing.T) {
+	replace, base := ImportOptions{Replace: "k"}, ImportOptions{Base: new(kvfile.File)}
 	for _, x := range []struct {
-		o    ImportOptions
-		keys int
-	}{{ImportOptions{}, 4000}, {ImportOptions{Replace: "k"}, 100_000}, {ImportOptions{Base: new(kvfile.File)}, 100_000}} {
-		for keys, fits := range map[int]bool{x.keys: true, x.keys + 1: false} {
-			im := importer{ImportOptions: x.o, differing: make([]kvfile.Position, keys)}
-			if err := im.checkFit(); fits != (err == nil) {
-				t.Errorf("%+v with %d keys: got %v", x.o, keys, err)
-			}
+		o          ImportOptions
+		keys, cost int
+		fits       bool
+	}{
+		{ImportOptions{}, 3000, 1 << 20, true}, {ImportOptions{}, 2, 1<<20 + 1, false},
+		{replace, 100_000, 64 << 20, true}, {replace, 100_001, 1, false}, {replace, 2, 64<<20 + 1, false},
+		{base, 100_000, 64 << 20, true}, {base, 100_001, 1, false},
+	} {
+		x.o.costMax = transactionBytesDefault
+		im := importer{ImportOptions: x.o, differing: make([]kvfile.Position, x.keys), cost: x.cost}
+		if err := im.checkFit(); x.fits != (err == nil) {
+			t.Errorf("%+v: got %v", x, err)
 		}
 	}
 }

@@ -20,10 +20,6 @@ const (
 	transactionBytesDefault = 64 << 20
 )
 
-// optionalKeysMax limits a transaction that batches can replace. Other clients wait for its keys during the commit,
-// and much longer if its node fails. At this size, that wait still ends within the default request-timeout-ms.
-const optionalKeysMax = 4000
-
 // transactionTimeoutMax is the longest TIMEOUT of BEGIN.
 const transactionTimeoutMax = 5 * time.Minute
 

@@ -74,15 +74,17 @@ func (im *importer) surveyBatch(ctx context.Context, batch []*entry) error {
 	return nil
 }
 
-// checkFit returns an error if the differences cannot fit into a transaction.
+// checkFit returns an error if the differences cannot fit into a transaction. One that batches can replace may cost no
+// more than a batch. Other clients wait for its keys during the commit, and for 2 s per MiB if its node fails.
 func (im *importer) checkFit() error {
-	keysMax := optionalKeysMax
-	if im.mustBeAtomic() {
-		keysMax = transactionKeysMax
-	}
-	if len(im.differing) <= keysMax && im.cost <= im.costMax {
+	var limit string
+	switch {
+	case im.cost > batchCostMax && !im.mustBeAtomic():
+		limit = fmt.Sprintf("%d bytes without --replace or --base", batchCostMax)
+	case im.cost > im.costMax || len(im.differing) > transactionKeysMax:
+		limit = fmt.Sprintf("%d keys and %d bytes (transaction-bytes-max)", transactionKeysMax, im.costMax)
+	default:
 		return nil
 	}
-	return fmt.Errorf("the change has %s and about %d bytes, and a transaction of this import holds %d keys and %d bytes (transaction-bytes-max)",
-		text.Count(len(im.differing), "key"), im.cost, keysMax, im.costMax)
+	return fmt.Errorf("the change has %s and about %d bytes, and a transaction holds %s", text.Count(len(im.differing), "key"), im.cost, limit)
 }
