@@ -53,6 +53,9 @@ func (c *Collector) truncateLogs(ctx context.Context) {
 			usage.entries += s.Last - s.First
 		}
 		for _, r := range replicas {
+			if ctx.Err() != nil { // Each truncation takes several syncs, for which a stopping node waits.
+				return
+			}
 			s := r.Group().Status()
 			applied[r.ID()] = s.Applied
 			if (s.Lagging || s.SendingSnapshot) && usage.mayKeep(&s, c.storedBytes(r)) {

@@ -2,6 +2,7 @@ package gc_test
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -117,6 +118,51 @@ func TestFullLogVolumeDropsEntriesOfStoppedFollower(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if first := c.status(c.leader).First; first <= kept {
 			t.Errorf("the log still begins at index %d", first)
+		}
+	})
+}
+
+// Each truncation takes several syncs, so a whole round on a slow disk would make the stop grow with the partitions.
+func TestStopEndsARoundOfTruncation(t *testing.T) {
+	const partitions = 12
+	dir := disktest.Dir(t)
+	synctest.Test(t, func(t *testing.T) {
+		var syncTime atomic.Int64
+		c := &laggingCluster{Cluster: clustertest.New(t, dir, 1, partitions, 1)}
+		c.Tune = func(_ int, cfg *node.Config) {
+			cfg.Log.SegmentBytes, cfg.Timing.TrailingLogs, cfg.GC.CheckpointInterval = 256<<10, 2, time.Minute
+			cfg.Log.Sync = func(*os.File) error {
+				time.Sleep(time.Duration(syncTime.Load()))
+				return nil
+			}
+		}
+		defer c.Close()
+		c.OpenAll()
+		c.WaitPlaced()
+		c.write(10 * partitions)
+		replicas := c.Nodes[0].Replicas()
+		before := map[uint32]uint64{}
+		for _, r := range replicas {
+			before[r.ID()] = r.Group().Status().SnapshotIndex
+		}
+		compacted := func() (n int) {
+			for _, r := range replicas {
+				if r.Group().Status().SnapshotIndex > before[r.ID()] {
+					n++
+				}
+			}
+			return n
+		}
+		syncTime.Store(int64(time.Second))
+		for end := time.Now().Add(2 * time.Minute); compacted() == 0; time.Sleep(time.Second / 10) {
+			if time.Now().After(end) {
+				t.Fatal("no round of truncation has begun")
+			}
+		}
+		began := time.Now()
+		c.Stop(0)
+		if took := time.Since(began); took > partitions/2*time.Second {
+			t.Errorf("the stop took %v", took)
 		}
 	})
 }
