@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"kahuna/client"
 	"kahuna/commands/command"
@@ -224,6 +225,32 @@ func TestScatteredElementsShareABatch(t *testing.T) {
 		}
 		f.has(string(kind), content)
 	}
+}
+
+// The large batch exceeds the timeout, as on a slow link.
+func TestScatteredElementsOnASlowLink(t *testing.T) {
+	const short = 2 * time.Second
+	f := start(t)
+	content := file(collection(kvfile.SortedSet, 15, batchCostMax/10)...)
+	im := &importer{conn: remote.New(f.server), file: f.load(content), budget: newBudget(batchCostMax)}
+	defer im.conn.Close()
+	e, err := (&entryReader{cursor: im.file.At(0)}).next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	im.conn.Timeout = short
+	late := time.Now().Add(short + time.Second/2)
+	f.before = func(request string) bool {
+		im.conn.Timeout = f.server.Timeout // It applies from the second batch on.
+		if strings.Contains(request, "\nCOMMIT\r") {
+			time.Sleep(time.Until(late))
+		}
+		return false
+	}
+	if err := im.importLarge(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	f.has("", content)
 }
 
 func TestImportAtTheLowestLimits(t *testing.T) {

@@ -73,6 +73,12 @@ func (s *staging) flush(ctx context.Context, all bool) error {
 			s.budget.shrink(cost)
 			continue
 		}
+		// On a slow link, a batch of scattered elements can exceed the timeout. It may have committed, but adding
+		// the same fields or members again changes nothing.
+		if ordinary := s.importer.budget; err != nil && s.budget != ordinary {
+			s.budget = ordinary
+			continue
+		}
 		if err != nil {
 			return err
 		}
