@@ -24,6 +24,7 @@ func TestSpansAreLearnedAfterABulkDeletion(t *testing.T) {
 			}
 		}
 		each(0, func(key string) op.Op { return clustertest.Set(key, "v") })
+		time.Sleep(time.Second) // The scans of the node's start end, such as the build of its change index.
 		before := n.Store().RowsScanned()
 		each(110*time.Millisecond, func(key string) op.Op { return &op.Delete{Key: []byte(key)} })
 		if rows := n.Store().RowsScanned() - before; rows >= batchKeys {
