@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -44,6 +45,11 @@ func (c *invocation) configSources() config.Sources {
 	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: reread.File, MemoryBytes: defaultBudget()}
 }
 
+// unknownVariables returns the environment variables with Kahuna's prefix that neither the server nor a client uses.
+func (c *invocation) unknownVariables() []string {
+	return slices.DeleteFunc(config.UnknownEnv(c.environ), clientVariable)
+}
+
 // defaultBudget returns the memory budget of a server without memory-bytes-max.
 func defaultBudget() int64 {
 	budget := memory.DefaultBudget(os.DirFS("/"))
@@ -63,7 +69,11 @@ func runServer(c *invocation) error {
 		_, err := fmt.Fprint(c.out, serverHelp, config.FlagHelp())
 		return err
 	}
-	load := func() (*config.Config, error) { return config.Load(c.configSources()) }
+	load := func() (*config.Config, error) {
+		sources := c.configSources()
+		sources.Unknown = c.unknownVariables()
+		return config.Load(sources)
+	}
 	cfg, err := load()
 	if err != nil {
 		return exit.With(exit.Config, err)
@@ -90,17 +100,9 @@ func serveWithLog(c *invocation, cfg *config.Config, log daemon.Logger, load fun
 		c.exit(code)
 	}})
 	defer release()
-	for _, name := range config.UnknownEnv(c.environ) {
-		if clientVariable(name) {
-			continue
-		}
+	for _, name := range c.unknownVariables() {
 		message := "ignoring unknown environment variable"
-		near := config.Closest(name[len(config.EnvPrefix):])
-		if s, known := config.ByKey()[near]; known && s.Secret() && !cfg.Given(s.Key) {
-			return exit.With(exit.Config, fmt.Errorf("the environment variable %s is unknown, so the node would run without %s; did you mean %s?",
-				name, s.Key, config.EnvName(near)))
-		}
-		if near != "" {
+		if near := config.Closest(name[len(config.EnvPrefix):]); near != "" {
 			message += "; did you mean " + config.EnvName(near) + "?"
 		}
 		log.Warn().Str("variable", name).Msg(message)

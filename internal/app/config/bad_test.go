@@ -95,6 +95,47 @@ func TestAllErrorsAtOnce(t *testing.T) {
 	}
 }
 
+// No mistake hides another, so that one check before an upgrade names each setting to change.
+func TestOneMistakeHidesNoOther(t *testing.T) {
+	file := `request-timeout-ms = 3s
+busy-poll = true
+join = [
+  "a:1",
+]
+maxmemory = 1gb
+block-cache-bytes = 0
+changes-recent-bytes = 0
+tls-auth-clients = "yes"
+tls-ca-cert-file = "ca.pem"
+backup-encryption-key = "short"
+`
+	want := []string{"k.toml:1:", "k.toml:6:", "k.toml:2: busy-poll: unknown setting; remove it", "k.toml:7: block-cache-bytes: unknown setting; remove it",
+		"k.toml:8: changes-recent-bytes: unknown setting; remove it", "no port uses TLS", "backup-encryption-key has 5 bytes", "KAHUNA_REQUIREPAS is unknown"}
+	for _, lineEnd := range []string{"\n", "\r\n"} {
+		from := given(map[string]string{"config": "k.toml"}, nil, strings.ReplaceAll(file, "\n", lineEnd))
+		from.Unknown = []string{"KAHUNA_REQUIREPAS", "KAHUNA_LISTNE"}
+		_, err := Load(from)
+		checkError(t, err, want)
+		if got := strings.Count(err.Error(), "\n") + 1; got != len(want) {
+			t.Errorf("got %d errors, want %d:\n%v", got, len(want), err)
+		}
+	}
+}
+
+// The valid lines after an unclosed array are not reported, and neither is all of a file in another format.
+func TestSyntaxErrorsAreBounded(t *testing.T) {
+	for file, want := range map[string]int{
+		"join = ['a:1',\npartitions = 4\nzone = 'a'\n":       1,
+		"join = ['a:1',\r\npartitions = 4\r\nzone = 'a'\r\n": 1,
+		strings.Repeat("port 6379\n", 1000):                  syntaxErrorsMax,
+	} {
+		_, err := Load(given(map[string]string{"config": "k.toml"}, nil, file))
+		if err == nil || strings.Count(err.Error(), "\n")+1 != want {
+			t.Errorf("%.40q: want %d errors, got %v", file, want, err)
+		}
+	}
+}
+
 func checkError(t *testing.T, err error, want []string) {
 	t.Helper()
 	if err == nil {

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,10 +22,7 @@ var ErrUnknown = errors.New("unknown setting")
 // setting.
 func parseFile(known index, name string, data []byte) (all []assignment, wrong []error) {
 	data = booleanWord.ReplaceAll(text.DecodeFile(data), []byte(`$1"$2"$3`))
-	var values map[string]any
-	if err := toml.Unmarshal(data, &values); err != nil {
-		return nil, []error{syntaxError(name, err)}
-	}
+	data, values, wrong := decodeLines(name, data)
 	var p unstable.Parser
 	inSection := false
 	for p.Reset(data); p.NextExpression(); {
@@ -47,6 +46,34 @@ func parseFile(known index, name string, data []byte) (all []assignment, wrong [
 		}
 	}
 	return all, wrong
+}
+
+// syntaxErrorsMax bounds the errors for a file in another format.
+const syntaxErrorsMax = 50
+
+// decodeLines returns the valid part of a TOML file, its values, and the syntax errors of the rest. It empties each line that is
+// invalid by itself and parses again, so that one run reports them all. After any other error, the valid part is empty.
+func decodeLines(name string, data []byte) (valid []byte, values map[string]any, wrong []error) {
+	lines := bytes.Split(data, []byte("\n"))
+	for len(wrong) < syntaxErrorsMax {
+		valid, values = bytes.Join(lines, []byte("\n")), nil
+		err := toml.Unmarshal(valid, &values)
+		if err == nil {
+			return valid, values, wrong
+		}
+		wrong = append(wrong, syntaxError(name, err))
+		at, located := errors.AsType[*toml.DecodeError](err)
+		if !located {
+			break
+		}
+		number, _ := at.Position()
+		line := &lines[min(max(number, 1), len(lines))-1]
+		if toml.Unmarshal(append(slices.Clip(*line), '\n'), new(map[string]any)) == nil {
+			break
+		}
+		*line = nil
+	}
+	return nil, nil, wrong
 }
 
 // valueText returns a TOML value in the form that a flag would have. It reports false for a table

@@ -25,6 +25,8 @@ type Sources struct {
 	FileWins bool
 	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
 	Ignore func(Setting) bool
+	// Unknown has the results of UnknownEnv that no other program uses. Load refuses those that resemble a missing secret.
+	Unknown []string
 }
 
 // Load reads, merges and validates the settings. Its error is one or more joined errors,
@@ -32,21 +34,22 @@ type Sources struct {
 func Load(from Sources) (*Config, error) {
 	c := Default()
 	settings := flatten(table(c))
-	if err := c.read(settings, from); err != nil {
+	wrong, err := c.read(settings, from)
+	if err != nil {
 		return nil, err
 	}
 	if !c.Given("cluster-listen-tls") {
 		c.ClusterTLS = c.ListenTLS
 	}
-	if from.Partial {
-		return c, nil
+	if !from.Partial {
+		c.MemoryBytes = cmp.Or(c.MemoryBytes, from.MemoryBytes)
+		if c.MemoryBytes > 0 {
+			c.scale(settings)
+		}
+		wrong = append(wrong, c.validate(), c.misspelledSecrets(from.Unknown))
 	}
-	c.MemoryBytes = cmp.Or(c.MemoryBytes, from.MemoryBytes)
-	if c.MemoryBytes > 0 {
-		c.scale(settings)
-	}
-	if err := c.validate(); err != nil {
-		return nil, errors.Join(err)
+	if err := errors.Join(wrong...); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
@@ -54,25 +57,23 @@ func Load(from Sources) (*Config, error) {
 // assignment is one value from a flag, a variable or the file.
 type assignment struct{ where, key, text string }
 
-// read applies the sources to settings, which are bound to c.
-func (c *Config) read(settings []Setting, from Sources) error {
+// read applies the sources to settings, which are bound to c. It returns an error for each invalid setting in wrong,
+// or err if it cannot read the file.
+func (c *Config) read(settings []Setting, from Sources) (wrong []error, err error) {
 	known := newIndex(settings)
 	env, flags := fromEnv(known, from.Environ), fromFlags(settings, from.Flag)
 	for _, a := range slices.Concat(env, flags) { // These locate the file.
 		if s := known[a.key]; s.NotFile {
 			if err := s.value.parse(a.text); err != nil {
-				return errors.Join(errorAt(a.where, err))
+				return nil, errors.Join(errorAt(a.where, err))
 			}
 		}
 	}
-	var (
-		file  []assignment
-		wrong []error
-	)
+	var file []assignment
 	if c.File != "" {
 		data, err := from.ReadFile(c.File)
 		if err != nil {
-			return fmt.Errorf("cannot read the settings file: %w", err)
+			return nil, fmt.Errorf("cannot read the settings file: %w", err)
 		}
 		file, wrong = parseFile(known, c.File, data)
 	}
@@ -90,6 +91,19 @@ func (c *Config) read(settings []Setting, from Sources) error {
 				wrong = append(wrong, errorAt(a.where, errors.New("it is empty, which would turn off the secret in the file or the environment; remove one of the two")))
 			}
 			c.noteGiven(known[a.key].Key, a)
+		}
+	}
+	return wrong, nil
+}
+
+// misspelledSecrets returns an error for each unknown variable whose name is close to that of a secret that is not set.
+func (c *Config) misspelledSecrets(variables []string) error {
+	var wrong []error
+	for _, name := range variables {
+		near := Closest(name[len(EnvPrefix):])
+		if s, known := ByKey()[near]; known && s.Secret() && !c.Given(s.Key) {
+			wrong = append(wrong, fmt.Errorf("the environment variable %s is unknown, so the node would run without %s; did you mean %s?",
+				name, s.Key, EnvName(near)))
 		}
 	}
 	return errors.Join(wrong...)

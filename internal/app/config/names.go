@@ -70,7 +70,7 @@ func (x index) unknown(name string) error {
 	if key := Closest(name); key != "" && !x[key].NotFile {
 		return fmt.Errorf("%w; did you mean %s?", ErrUnknown, key)
 	}
-	return ErrUnknown
+	return fmt.Errorf("%w; remove it", ErrUnknown)
 }
 
 // EnvName returns the environment variable for a key.

@@ -26,6 +26,8 @@ func Check(cfg *config.Config) error {
 
 // LogCheckWarnings logs the likely mistakes in a valid configuration.
 func LogCheckWarnings(cfg *config.Config, log zerolog.Logger) {
+	warnOfExposure(cfg, log)
+	warnOfImpliedTLS(cfg, log)
 	warnOfSecrets(cfg, log)
 	warnOfUnitPaths(cfg, log)
 	if reason := mayDifferForNode(cfg.DataDir); reason != "" && checkWritable(cfg.DataDir, mayCreateFiles) != nil {

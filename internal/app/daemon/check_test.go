@@ -11,7 +11,12 @@ import (
 
 func TestCheckWarnings(t *testing.T) {
 	for want, change := range map[string]func(*config.Config){
-		"":                        func(c *config.Config) { c.TLSKeyFile, c.BackupTarget = "/etc/kahuna/key", "/homes/backups" },
+		"": func(c *config.Config) {
+			c.ListenTLS, c.TLSKeyFile, c.BackupTarget = true, "/etc/kahuna/key", "/homes/backups"
+		},
+		"outside this container":  func(c *config.Config) { c.Listen = ":6379" },
+		"set cluster-listen-tls":  func(c *config.Config) { c.ListenTLS, c.ClusterListen = true, ":6380" },
+		"set admin-listen-tls":    func(c *config.Config) { c.ListenTLS, c.AdminListen = true, ":6382" },
 		"hides /home":             func(c *config.Config) { c.TLSKeyFile = "/home/operator/key" },
 		"hides /var/tmp":          func(c *config.Config) { c.BackupTarget = "/var/tmp" },
 		"makes /etc read-only":    func(c *config.Config) { c.DataDir = "/etc/kahuna/data" },

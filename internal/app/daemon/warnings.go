@@ -27,6 +27,21 @@ func warnOfExposure(cfg *config.Config, log zerolog.Logger) {
 	}
 }
 
+// warnOfImpliedTLS names the other ports beyond loopback that refuse plain clients because of listen-tls.
+func warnOfImpliedTLS(cfg *config.Config, log zerolog.Logger) {
+	if !cfg.ListenTLS {
+		return
+	}
+	if !cfg.Given("cluster-listen-tls") && !membership.Loopback(cfg.ClusterListen) {
+		log.Warn().Str("cluster-listen", cfg.ClusterListen).
+			Msg("listen-tls makes the cluster port require TLS too; set cluster-listen-tls to true, or to false if its clients are plain")
+	}
+	if !cfg.AdminTLS && !membership.Loopback(cfg.AdminListen) {
+		log.Warn().Str("admin-listen", cfg.AdminListen).
+			Msg("listen-tls makes the console refuse plain HTTP from other hosts; to use it there, set admin-listen-tls or add an HTTPS proxy")
+	}
+}
+
 // warnOfSecrets warns about secrets that end with white space, and about files that an operator would
 // rotate in vain.
 func warnOfSecrets(cfg *config.Config, log zerolog.Logger) {
