@@ -19,7 +19,7 @@ func beginRows() []command.Row {
 			Summary: "Start an interactive transaction and return its snapshot timestamp. Each command runs immediately and " +
 				"sees the snapshot plus the transaction's own writes. OPTIMISTIC (the default) takes no locks and detects " +
 				"conflicts at COMMIT. PESSIMISTIC locks the keys and sequences that it reads or writes. Other PESSIMISTIC " +
-				"transactions wait for it, and so do other writers, for transaction-writer-wait-ms; on a slow cluster, some wait longer. The server rolls " +
+				"transactions wait for it, and so do other writers for a limited time. The server rolls " +
 				"the transaction back after TIMEOUT, which is 5 seconds by default and at most five minutes."},
 		{Name: "commit", Arity: 1, Flags: flags, Complexity: command.Linear("names read and written"),
 			Direct: direct(directCommit),

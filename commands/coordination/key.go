@@ -31,7 +31,7 @@ func keyRows() []command.Row {
 				Complexity: command.Linear("versions"), Parse: parseKHistory,
 				Summary: "List a key's versions, newest first, each as revision, timestamp and value. The value is nil for a " +
 					"deletion and omitted for a replaced NOREV version. BEFORE lists only lower revisions: pass the last " +
-					"revision of one page to get the next. MAXBYTES omits larger values without reading them, and needs cluster version 10."},
+					"revision of one page to get the next. MAXBYTES omits larger values without reading them."},
 			command.Row{Name: "kttl", Arity: 2, Flags: "readonly fast", Syntax: "key", Parse: data.ParseTTL(command.Milli), Summary: "Same as PTTL."},
 			command.Row{Name: "kexists", Arity: -2, Flags: "readonly fast", Syntax: "key [ASOF time]", Parse: parseKExists,
 				Summary: "Return 1 if a key exists, otherwise 0."},

@@ -45,7 +45,7 @@ func hashRows() []command.Row {
 		command.Row{Name: "hscan", Arity: -3, Flags: "readonly", Syntax: "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 			Since: "2.8.0", Parse: parseElementScan(op.TypeHash),
 			Summary: "Iterate over the fields and values. One call returns a whole hash of up to 512 fields and 65 KiB, " +
-				"regardless of COUNT. Below cluster version 10, that limit is 4 MiB."},
+				"regardless of COUNT."},
 		command.Row{Name: "hrandfield", Arity: -2, Flags: "readonly", Syntax: "key [count [WITHVALUES]]", Since: "6.2.0",
 			Parse:   parseSample(op.TypeHash, "WITHVALUES"),
 			Summary: "Return a random field, or count distinct fields. A negative count allows repeats."})
