@@ -1,6 +1,6 @@
 // Command bench measures Kahuna beside etcd, ZooKeeper, an earlier build, and a Redis that syncs its log before
 // each reply. It starts clusters on this machine, runs the same workloads on every system in
-// interleaved rounds, and prints the medians as Markdown. See docs/benchmarks.md.
+// interleaved rounds, and prints the medians as Markdown. See README.md and docs/benchmarks.md.
 //
 //	go run -C tests/bench . [flags]
 //
