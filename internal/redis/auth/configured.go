@@ -21,7 +21,7 @@ var ErrSetting = errors.New("requirepass is not a password of the default user t
 
 var (
 	errReplaced = fmt.Errorf("%w, but a former one; set the current password or a new one, or first add the former one with ACL SETUSER default", ErrSetting)
-	errNewcomer = fmt.Errorf("%w, and a joining or restored node does not change that user; set the current password, or remove the setting", ErrSetting)
+	errNewcomer = fmt.Errorf("%w, and a joining or restored node does not change that user; set the password of the cluster or of the backup, or remove the setting", ErrSetting)
 )
 
 // recordReplaced stores the passwords that a change of the default user removes. It must precede that change.
