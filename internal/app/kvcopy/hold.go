@@ -24,6 +24,13 @@ const (
 func holdHistory(ctx context.Context, s remote.Server, at op.Timestamp) {
 	c := remote.New(s)
 	defer c.Close()
+	// Only the reply to HOLD has the ID that releases the hold, so a running request outlasts ctx.
+	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ctx, func() {
+		clock.Pause(extended, releaseTimeout)
+		cancel()
+	})
 	id, ttl := "", fmt.Sprint(holdTTL.Milliseconds())
 	for pause := holdDelay; clock.Pause(ctx, pause); pause = holdTTL / 4 {
 		if id != "" {
@@ -31,7 +38,7 @@ func holdHistory(ctx context.Context, s remote.Server, at op.Timestamp) {
 				continue
 			}
 		}
-		hold, err := c.Do(ctx, "SNAPSHOT", "HOLD", "ASOF", decimal(at), ttl)
+		hold, err := c.Do(extended, "SNAPSHOT", "HOLD", "ASOF", decimal(at), ttl)
 		if remote.HasPrefix(err, "NOPERM") {
 			return
 		}
