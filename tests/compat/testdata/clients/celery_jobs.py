@@ -31,6 +31,8 @@ def total(numbers):
 def flaky(self):
     if self.request.retries == 0:
         raise self.retry(countdown=0)
+    # Celery queues this attempt before it stores the state of the first one, which could then overwrite the result.
+    until("the state of the first attempt", lambda: self.AsyncResult(self.request.id).state == "RETRY")
     return self.request.retries
 
 
@@ -62,7 +64,11 @@ def consume(queue):
 
 
 def value_of(result):
-    until(result.id, result.ready)  # get() alone can miss a result that is published while it reconnects.
+    try:
+        until(result.id, result.ready)  # get() alone can miss a result that is published while it reconnects.
+    except AssertionError as timeout:
+        timeout.add_note(f"its state is {result.state}")
+        raise
     return result.get()
 
 
