@@ -269,6 +269,11 @@ func TestNoJoinAfterUnfinishedBootstrap(t *testing.T) {
 				c.Nodes = append(c.Nodes, nil)
 				alone := c.Config(1)
 				alone.Join = nil
+				// If syncs took no time, the node could create its cluster before even the earliest stop.
+				alone.Log.Sync = func(*os.File) error {
+					time.Sleep(time.Millisecond)
+					return nil
+				}
 				c.OpenWith(1, alone)
 				time.Sleep(after)
 				c.Stop(1)
