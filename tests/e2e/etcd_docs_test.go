@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework/docrun"
 )
 
@@ -15,6 +16,7 @@ var etcdPage = filepath.Join(root, "docs/guide/from-etcd.md")
 
 // TestDocumentedEquivalents runs Kahuna's column of the table from top to bottom.
 func TestDocumentedEquivalents(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	s, sh := exportShell(t)
 	c := connect(t, s.Listen)
 	// Each row has the pattern of its output. A command in after runs next, and shows the effect.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )
@@ -117,7 +118,7 @@ const claimed = "has a member at this node's address"
 
 func TestEmptiedFirstNodeStops(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
+	rows := []struct {
 		name, password string
 		args           []string
 		creates        bool
@@ -125,7 +126,8 @@ func TestEmptiedFirstNodeStops(t *testing.T) {
 		{"open", "", nil, true},
 		{"password", "p", []string{"--requirepass", "p"}, true},
 		{"secret", "", secretFlags(t), false},
-	} {
+	}
+	for _, c := range longtest.Pick(rows[1:2], rows) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			first, second, third := threeHosts(t, c.password, c.args...)
@@ -157,6 +159,7 @@ func TestEmptiedFirstNodeStops(t *testing.T) {
 
 // The members dial the address, but cannot prove the password, or find a restored node.
 func TestClaimsThatStopNothing(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	first, second, _ := threeHosts(t, "")
 	file := filepath.Join(t.TempDir(), "backup")
@@ -175,6 +178,7 @@ func TestClaimsThatStopNothing(t *testing.T) {
 }
 
 func TestClaimedNodeCanKeepItsCluster(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	first, second, third := threeHosts(t, "")
 	first.dir = t.TempDir()
@@ -189,6 +193,7 @@ func TestClaimedNodeCanKeepItsCluster(t *testing.T) {
 }
 
 func TestPeersProveThePassword(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	a, b, c := threeHosts(t, "old", "--requirepass", "old")
 	c.Kill()
@@ -208,11 +213,13 @@ func TestPeersProveThePassword(t *testing.T) {
 }
 
 func TestNodeWithAPasswordJoinsAnOpenCluster(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	newHost(t).start("--join", newHost(t).start().peer, "--requirepass", "p").expectPasswords("p", "q")
 }
 
 func TestConfiguredPasswordBesideAStoredUser(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	h, file := newHost(t).start(), filepath.Join(t.TempDir(), "password")
 	h.ask("", "ACL", "SETUSER", "default", "-flushall")
@@ -243,6 +250,7 @@ func TestConfiguredPasswordBesideAStoredUser(t *testing.T) {
 }
 
 func TestRestoreKeepsTheStoredPassword(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	h, file := newHost(t).start("--requirepass", "first"), filepath.Join(t.TempDir(), "backup")
 	h.ask("first", "CONFIG", "SET", "requirepass", "second")

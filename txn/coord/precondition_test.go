@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
 	"kahuna/txn/coord"
@@ -250,6 +251,7 @@ func TestAssertionAtTheLeaderAfterTheTTL(t *testing.T) {
 
 // The counter of a lease has only the attachments of committed and resolved transactions.
 func TestTransactionsStayWithinTheLimitOfALease(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	scriptedOn(t, []int{4}, func(w *world) {
 		id := op.LeaseID(clustertest.Now(w.t, w.n))
 		w.must(&op.LeaseGrant{ID: id, TTLMilli: 600000})

@@ -124,6 +124,7 @@ func TestClusterPort(t *testing.T) {
 // A read without a reply exits as unavailable, not uncertain, and reports the last server error.
 func TestReadWithoutAnswer(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

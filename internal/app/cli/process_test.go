@@ -151,6 +151,7 @@ func TestSecondSignalStopsAtOnce(t *testing.T) {
 }
 
 func TestSecretsComeFromPipes(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	secret, password := filepath.Join(t.TempDir(), "secret"), filepath.Join(t.TempDir(), "password")
 	if err := errors.Join(syscall.Mkfifo(secret, 0o600), syscall.Mkfifo(password, 0o600)); err != nil {
 		t.Fatal(err)

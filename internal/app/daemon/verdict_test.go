@@ -79,6 +79,7 @@ func (d *disks) expectVerdict(verdict health.Verdict, tolerance int) {
 }
 
 func TestVerdictWithAFullDisk(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	simulateDisks(t, 3, func(d *disks) {
 		leader := d.AwaitLeader(1)
 		full, other := (leader+1)%3, (leader+2)%3
@@ -104,6 +105,7 @@ func TestVerdictWithAFullDisk(t *testing.T) {
 }
 
 func TestVerdictWithHungDisks(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for _, nodes := range []int{1, 3} {
 		simulateDisks(t, nodes, func(d *disks) {
 			stop := d.write(0, 1)

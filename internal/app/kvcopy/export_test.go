@@ -14,6 +14,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/base/clock"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 
@@ -137,6 +138,7 @@ func TestExportReadsEachKeyOnce(t *testing.T) {
 
 // An export from listings equals one that reads each key, after any history.
 func TestExportWithoutMeta(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t)
 	r, lease := rand.New(rand.NewPCG(1, 125)), f.do("LEASE GRANT 600000")
 	writes := [][]string{{"SET", "v"}, {"SET", "v", "PX", "600000"}, {"SET", "v", "PX", "3"}, {"KSET", "v", "LEASE", lease}, {"DEL"},

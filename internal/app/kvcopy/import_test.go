@@ -15,6 +15,7 @@ import (
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/app/remote"
 	"kahuna/internal/base/memory"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 
@@ -82,6 +83,7 @@ func TestImportWithLostReplies(t *testing.T) {
 }
 
 func TestDifferencesShareATransaction(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t)
 	lines := append(settings("k", 3*batchKeysMax, "old"), collection(kvfile.List, 4, batchCostMax/10)...)
 	imports := func(o ImportOptions, want counts, wantCommits int) {
@@ -125,6 +127,7 @@ func TestOnlyAnAtomicImportMakesAHugeTransaction(t *testing.T) {
 
 // A writer that outwaits every long transaction must not stop an import that batches can finish.
 func TestLongTransactionBesideABusyWriter(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t, "--transaction-writer-wait-ms", "1")
 	content, writes := file(settings("k", batchKeysMax+1, "new")...), 0
 	f.before = func(request string) bool {
@@ -178,6 +181,7 @@ func TestPermissionIsCheckedFirst(t *testing.T) {
 }
 
 func TestLargeCollections(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t)
 	var lines []string
 	for _, kind := range []kvfile.Type{kvfile.Hash, kvfile.List, kvfile.Set, kvfile.SortedSet} {
@@ -203,6 +207,7 @@ func TestLargeCollections(t *testing.T) {
 
 // Each batch of scattered elements rewrites the pages of the earlier ones, so there must be few batches.
 func TestScatteredElementsShareABatch(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t)
 	for _, kind := range []kvfile.Type{kvfile.Hash, kvfile.Set, kvfile.SortedSet} {
 		lines := collection(kind, 25, batchCostMax/10)
@@ -229,6 +234,7 @@ func TestScatteredElementsShareABatch(t *testing.T) {
 
 // The large batch exceeds the timeout, as on a slow link.
 func TestScatteredElementsOnASlowLink(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	const short = 2 * time.Second
 	f := start(t)
 	content := file(collection(kvfile.SortedSet, 15, batchCostMax/10)...)

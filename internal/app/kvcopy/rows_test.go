@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 )
 
@@ -50,6 +51,7 @@ func TestStreamsAndSequences(t *testing.T) {
 }
 
 func TestLargeStream(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	f := start(t)
 	var adds [][]string
 	for range 2*pageElementsMax + 1 {

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kahuna/internal/base/testutil/longtest"
 )
 
 // The worker ends its task with SIGHUP, so the task's output shows who has signaled it.
@@ -66,6 +68,7 @@ func TestLeftoverIgnoresCtrlC(t *testing.T) {
 
 // The holder leads the session, as under `ssh -t`, so the kernel sends SIGHUP to no other process.
 func TestTerminalHangsUp(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	for name, x := range map[string]struct{ job, want string }{
 		"trap":  {`trap "exit 3" HUP; step once`, "hangup released"},

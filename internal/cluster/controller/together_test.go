@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/state/fsm"
 )
 
@@ -51,6 +52,7 @@ func TestLeadersGatherAfterACrash(t *testing.T) {
 
 // A planned stop, a drain and leader-zones each move every leadership once.
 func TestLeadersMoveTogether(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for name, move := range map[string]func(c *impaired){
 		"a planned stop": func(c *impaired) { c.Nodes[0].Controller().DrainLeaders(c.t.Context()) },
 		"leader-zones":   func(c *impaired) { c.prefer("z1", "z2") },

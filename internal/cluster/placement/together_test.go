@@ -212,6 +212,7 @@ func TestSteadyLoadSpreadsLeadersOnce(t *testing.T) {
 // A load or a routing client that returns within hours causes at most three gatherings, and none if its pauses are
 // shorter than the first hold.
 func TestPeriodicLoadSettlesLeaders(t *testing.T) {
+	longtest.SkipIfQuick(t)
 	for pause, gatherings := range map[time.Duration]int{3 * time.Minute: 0, 20 * time.Minute: 1, 3 * time.Hour: 2, 11 * time.Hour: 3} {
 		for name, idle := range map[string]writers{"load": {demand: 0.01}, "routing": {demand: 1.2, plain: true}} {
 			w := &writers{cores: 1}

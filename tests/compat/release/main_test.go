@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/framework"
 	"kahuna/tests/framework/wire"
 )
@@ -20,8 +21,9 @@ var record = flag.String("record", "", "rewrite the last release in testdata fro
 var releases = []string{"1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0", "1.7.0", "1.8.0", "1.9.0"}
 
 // eachRelease runs a test with the recordings of each release, or records those of the last one.
+// The quick suite has only the first and the last release.
 func eachRelease(t *testing.T, test func(t *testing.T, recorded string)) {
-	all := releases
+	all := longtest.Pick([]string{releases[0], releases[len(releases)-1]}, releases)
 	if *record != "" {
 		all = all[len(all)-1:]
 	}

@@ -128,6 +128,7 @@ func (f *fate) run(t *testing.T, duration time.Duration, fault func()) (all []*b
 // their renewals. TestRemovedFixesAreCaught has the negative controls.
 func TestPartitionsShareWorkNotFate(t *testing.T) {
 	longtest.SkipIfShort(t)
+	longtest.SkipIfQuick(t)
 	t.Parallel()
 	const (
 		delayMax = prompt + round.Patience + round.Lag
