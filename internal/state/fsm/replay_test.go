@@ -149,7 +149,7 @@ func loadRecording(t *testing.T, v op.ClusterVersion) (log []recordedEntry) {
 // Each cluster version from firstRecorded to lastRecorded has a recording of the release that introduced it.
 const (
 	firstRecorded = op.V7
-	lastRecorded  = max(op.V9, op.Newest-1)
+	lastRecorded  = max(op.V10, op.Newest-1)
 )
 
 func TestReplayOfReleasedLogs(t *testing.T) {

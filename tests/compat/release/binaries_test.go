@@ -12,10 +12,10 @@ import (
 )
 
 // previous is the release from which a rolling upgrade must work.
-const previous = "1.9.0"
+const previous = "1.10.0"
 
 // commits has the commit of each release.
-var commits = map[string]string{"1.0.0": "94260ee", "1.1.0": "41ea5dae", "1.2.0": "f9fa369b", "1.3.0": "b44f5e9f", "1.4.0": "167c9401", "1.5.0": "58690a9a", "1.6.0": "0f3db014", "1.7.0": "13ba4031", "1.8.0": "fc2b3c67", "1.9.0": "388f6f4b"}
+var commits = map[string]string{"1.0.0": "94260ee", "1.1.0": "41ea5dae", "1.2.0": "f9fa369b", "1.3.0": "b44f5e9f", "1.4.0": "167c9401", "1.5.0": "58690a9a", "1.6.0": "0f3db014", "1.7.0": "13ba4031", "1.8.0": "fc2b3c67", "1.9.0": "388f6f4b", "1.10.0": "59771fd7"}
 
 var binaries = flag.String("binaries", "", "take the releases from this `directory`, as kahuna-1.2.0 and so on, instead of building them")
 

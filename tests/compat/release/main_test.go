@@ -18,7 +18,7 @@ import (
 var record = flag.String("record", "", "rewrite the last release in testdata from its `binary` instead of testing the current build")
 
 // releases lists the directories of testdata, oldest first.
-var releases = []string{"1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0", "1.7.0", "1.8.0", "1.9.0"}
+var releases = []string{"1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0", "1.5.0", "1.6.0", "1.7.0", "1.8.0", "1.9.0", "1.10.0"}
 
 // eachRelease runs a test with the recordings of each release, or records those of the last one.
 // The quick suite has only the first and the last release.

@@ -32,20 +32,7 @@ func TestSurface(t *testing.T) {
 }
 
 // removed has the facts of the last release whose removal the changelog announces.
-var removed = []string{
-	"field CONFIG GET * block-cache-bytes",
-	"field CONFIG GET * busy-poll",
-	"field CONFIG GET * changes-recent-bytes",
-	"field INFO everything change_pages_recent",
-	"flag server --block-cache-bytes",
-	"flag server --busy-poll",
-	"flag server --changes-recent-bytes",
-	"flag server KAHUNA_BLOCK_CACHE_BYTES",
-	"flag server KAHUNA_BUSY_POLL",
-	"flag server KAHUNA_CHANGES_RECENT_BYTES",
-	"metric kahuna_busy_poll_seconds_total counter",
-	"metric kahuna_change_pages_recent_total counter",
-}
+var removed []string
 
 // missing returns the released facts that are not in the sorted list current. A command with a fixed
 // number of arguments may gain optional ones, which makes its arity negative.
