@@ -9,28 +9,27 @@ import (
 )
 
 func TestCommandRequiresClusterVersion(t *testing.T) {
-	const refusal = "-ERR SET requires cluster version 10\r\n"
+	const refusal = "-ERR SET requires cluster version 11\r\n"
 	r := newFixture(command.Limits{})
 	r.Table.Find([]byte("set")).MinVersion = op.Newest
 	r.fake.behind = true
 	c := r.client(1, 2)
 	if got := c.do(t, "SET k v"); got != refusal {
-		t.Errorf("SET at version 9: %q", got)
+		t.Errorf("SET at version 10: %q", got)
 	}
-	if got := c.do(t, `EVAL "return redis.call('SET', KEYS[1], 'v')" 1 k`); !strings.Contains(got, "requires cluster version 10") {
-		t.Errorf("SET in a script at version 9: %q", got)
+	if got := c.do(t, `EVAL "return redis.call('SET', KEYS[1], 'v')" 1 k`); !strings.Contains(got, "requires cluster version 11") {
+		t.Errorf("SET in a script at version 10: %q", got)
 	}
 	if got := c.do(t, "GET k"); got != "$-1\r\n" {
 		t.Errorf("GET after the refused writes: %q", got)
 	}
 	r.fake.behind = false
 	if got := c.do(t, "SET k v"); got != "+OK\r\n" {
-		t.Errorf("SET at version 10: %q", got)
+		t.Errorf("SET at version 11: %q", got)
 	}
 }
 
-// The commands that omit a long string reply the same at both cluster versions.
-func TestLongStringAtBothVersions(t *testing.T) {
+func TestCommandsThatOmitALongString(t *testing.T) {
 	r, resultBytes := newFixture(command.Limits{}), new(int)
 	o := r.options
 	o.Backend = measured{r.fake, resultBytes}
@@ -43,32 +42,13 @@ func TestLongStringAtBothVersions(t *testing.T) {
 		"STRLEN k": ":2000", `SETRANGE k 5 ""`: ":2000", "STRLEN nosuch": ":0", "STRLEN list": "-WRONGTYPE", "MEMORY USAGE k": ":2129",
 		"OBJECT ENCODING k": "$3\r\nraw", "OBJECT ENCODING short": "$6\r\nembstr", "OBJECT REFCOUNT k": ":1",
 	} {
-		for _, r.fake.behind = range []bool{true, false} {
-			if got := c.do(t, line); !strings.HasPrefix(got, want) {
-				t.Errorf("%s, at version 9 %t: got %q, want %q", line, r.fake.behind, got, want)
-			}
+		if got := c.do(t, line); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
-	for _, r.fake.behind = range []bool{true, false} {
-		*resultBytes = 0
-		c.do(t, "STRLEN k")
-		if loaded := *resultBytes >= 2000; loaded != r.fake.behind {
-			t.Errorf("STRLEN, at version 9 %t: read %d bytes", r.fake.behind, *resultBytes)
-		}
-	}
-	r.fake.behind = true
-	if got := c.do(t, "KHISTORY k MAXBYTES 10"); !strings.Contains(got, "requires cluster version 10") {
-		t.Errorf("KHISTORY MAXBYTES at version 9: %q", got)
-	}
-}
-
-func TestListingWithMetaRequiresClusterVersion(t *testing.T) {
-	r := newFixture(command.Limits{})
-	r.fake.behind = true
-	c := r.client(1, 2)
-	for _, listing := range []string{"KPREFIX p META", "KRANGE a b META"} {
-		if got := c.do(t, listing); got != "-ERR META requires cluster version 10\r\n" {
-			t.Errorf("%s at version 9: %q", listing, got)
-		}
+	*resultBytes = 0
+	c.do(t, "STRLEN k")
+	if *resultBytes >= 2000 {
+		t.Errorf("STRLEN has read %d bytes", *resultBytes)
 	}
 }

@@ -166,8 +166,10 @@ func TestCopiesCatchUpWithAnEarlierRelease(t *testing.T) {
 	defer func() { _ = s.Close() }()
 	reopen := func(ignoreCopies bool) {
 		must(t, s.Close())
-		o.IgnoreCopies = ignoreCopies
 		s = mustOpen(t, o)
+		if ignoreCopies {
+			s.Copies().setState(CopiesAbsent)
+		}
 	}
 	putRecords(t, s, 0, manyRecords, "1")
 	buildCopies(t, s)
@@ -213,8 +215,10 @@ func TestForcedCompactionKeepsTheWritesOfAPass(t *testing.T) {
 	defer func() { _ = s.Close() }()
 	reopen := func(ignoreCopies bool) {
 		must(t, s.Close())
-		o.IgnoreCopies = ignoreCopies
 		s = mustOpen(t, o)
+		if ignoreCopies {
+			s.Copies().setState(CopiesAbsent)
+		}
 	}
 	putRecords(t, s, 0, records, strings.Repeat("o", valueBytes))
 	buildCopies(t, s)

@@ -73,8 +73,8 @@ func TestBackupAndRestore(t *testing.T) {
 
 	// The server does not finalize by itself here, so the version is the one that restore wrote.
 	c = connect(t, start(t, framework.ServerConfig{Dir: fresh, Args: []string{"--upgrade-finalize", "manual"}}).Listen)
-	if info := do(t, c, "INFO", "cluster").Text; !strings.Contains(info, "cluster_version:10") {
-		t.Errorf("the restored cluster is not at version 10: %s", info)
+	if info := do(t, c, "INFO", "cluster").Text; !strings.Contains(info, "cluster_version:11") {
+		t.Errorf("the restored cluster is not at version 11: %s", info)
 	}
 	if info := do(t, c, "PARTITION", "INFO", "1").String(); !strings.Contains(info, `$"replication" 5`) {
 		t.Errorf("the restored cluster is to have 5 replicas of everything, and has %s", info)

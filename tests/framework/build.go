@@ -115,7 +115,7 @@ func NoteSources(root string) error {
 }
 
 // previousCommit is the commit of the release from which a rolling upgrade must work.
-const previousCommit = "388f6f4b"
+const previousCommit = "59771fd7"
 
 // ErrNoCommit means that the repository lacks the history of a release.
 var ErrNoCommit = errors.New("the commit is not in this clone")

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/internal/state/collection"
 	"kahuna/mvcc"
@@ -312,13 +311,4 @@ func TestVersionIgnoresOwnWrites(t *testing.T) {
 			s.t.Errorf("got %+v", out)
 		}
 	}), outcomes{"read(a)": {stored(5, "v")}}, nil, "read(a); reply"}})
-}
-
-func TestStringLimitNeedsVersion10(t *testing.T) {
-	for version, want := range map[op.ClusterVersion]uint32{op.V9: 0, op.V10: eagerBytesMax} {
-		c := Coordinator{router: &scriptedRouter{version: clusterversion.New(version)}}
-		if got := c.stringLimit(op.Key([]byte("k")), true); got != want {
-			t.Errorf("at version %s, the limit is %d, want %d", version, got, want)
-		}
-	}
 }

@@ -2,5 +2,5 @@ apiVersion: v2
 name: kahuna
 description: A coordination server with locks, keys and sequences that speaks the Redis protocol
 type: application
-version: 1.10.0
-appVersion: "1.10.0"
+version: 1.11.0
+appVersion: "1.11.0"

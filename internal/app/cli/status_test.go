@@ -68,7 +68,6 @@ func TestStatusShowsTransactions(t *testing.T) {
 	}
 }
 
-// The reports have only the fields that release 1.8.0 sends.
 func TestWaitOutlastsTheRemovalOfItsServer(t *testing.T) {
 	leaving := &health.Report{Verdict: health.Healthy, ClusterID: "c", SeenBy: "a", Operations: []string{"running a backup", "removing node a"},
 		Nodes: []health.Node{{Name: "a", Address: "a:1", Status: "leaving"}, {Name: "b", Address: "b:1", Status: "active"}}}

@@ -34,18 +34,25 @@ func (k *kahunaNode) openNetwork(ports *ports, identity *membership.Identity) er
 	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, k.log
 	c.NodeID, c.ClusterID, c.Keys, c.IsMember = identity.Node(), identity.Cluster, k.peerKeys(identity), k.hasMemberAt
 	c.OnClaim = func(addr string) { k.noteClaim(identity, addr) }
-	c.ClusterVersion = func() int {
-		if n := k.opened.Load(); n != nil && n.Router().Routes().Version > 0 {
-			return max(n.Router().Version().Get(), op.Oldest).Number()
-		}
-		// The network serves before the node has read its cluster version. Until then, the pin is an upper bound.
-		return max(identity.Pinned(), op.Oldest).Number()
-	}
+	c.ClusterVersion = func() int { return k.versionForPeers(identity).Number() }
 	k.network, err = transport.New(c)
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
 	return nil
+}
+
+// versionForPeers implements transport.Config.ClusterVersion.
+func (k *kahunaNode) versionForPeers(identity *membership.Identity) op.ClusterVersion {
+	switch n := k.opened.Load(); {
+	case n != nil && n.Upgrading() != nil:
+		// The members have pinned op.Oldest, but may still lack the peer key; see upgrade/offline.go.
+		return op.Oldest - 1
+	case n != nil && n.Router().Routes().Version > 0:
+		return n.Router().Version().Get()
+	}
+	// The network serves before the node has read its cluster version. Until then, the pin is an upper bound.
+	return identity.Pinned()
 }
 
 // hasMemberAt implements transport.Config.IsMember.

@@ -10,7 +10,7 @@ import (
 
 // Number is the version of this source tree. It is a constant, so that every way of building reports
 // it. CHANGELOG.md and the Helm chart have the same number.
-const Number = "1.10.0"
+const Number = "1.11.0"
 
 // commit is set by builds outside a repository: -ldflags "-X
 // kahuna/internal/app/version.commit=...".

@@ -360,7 +360,7 @@ func (m *Manager) acceptJoin(ctx context.Context, from string, state []byte) err
 	if err != nil {
 		return err
 	}
-	if err := m.fetchPeerKey(ctx, from, s.Version); err != nil {
+	if err := m.fetchPeerKey(ctx, from); err != nil {
 		return err
 	}
 	if err := m.setCluster(s); err != nil {

@@ -16,12 +16,12 @@ import (
 // the password may change while one of them is down. They prove the peer key instead, which is random and never changes.
 //
 // The meta store decides the key, and each member keeps it in its Identity, because it needs the key to reach the meta group.
-// A member has the key before it reaches version 10, at which proofs become mandatory: a new node gets it before it accepts its
-// admission, and the others before they confirm the finalization.
+// A new node gets the key before it accepts its admission. The members of a cluster below version 10, at which proofs become
+// mandatory, get it before they confirm an upgrade.
 
 const peerKeyEntry = "peer-key"
 
-// Late copy: it reads the key, or creates it if there is none. Nodes send it from cluster version 10.
+// Late copy: it reads the key, or creates it if there is none.
 var peerKeyRPC = rpc.NewJSONMethod[rpc.Empty, string](rpc.PeerKey)
 
 // loadPeerKey gives the Identity the cluster's key, unless it has that or needs none.
@@ -49,9 +49,9 @@ func (m *Manager) awaitPeerKey(ctx context.Context) {
 	}
 }
 
-// fetchPeerKey gets the key from the member at addr, which has admitted this node to a cluster at version v.
-func (m *Manager) fetchPeerKey(ctx context.Context, addr string, v op.ClusterVersion) error {
-	if !m.cfg.UsesPeerKey || v < op.V10 || m.cfg.Identity.Cluster() != "" {
+// fetchPeerKey gets the key from the member at addr, which has admitted this node.
+func (m *Manager) fetchPeerKey(ctx context.Context, addr string) error {
+	if !m.cfg.UsesPeerKey || m.cfg.Identity.Cluster() != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)

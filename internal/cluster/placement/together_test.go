@@ -71,7 +71,6 @@ func TestOnlyPartitionsOnEveryNodeAreGathered(t *testing.T) {
 		want              bool
 	}{
 		"three nodes":         {3, 6, func(*State) {}, true},
-		"cluster version 9":   {3, 6, func(s *State) { s.Version = op.V9 }, false},
 		"one partition":       {3, 1, func(*State) {}, false},
 		"four nodes":          {4, 6, func(*State) {}, false},
 		"a fourth one drains": {4, 6, func(s *State) { s.Nodes[3].Status = Draining }, false},

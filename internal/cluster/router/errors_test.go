@@ -52,9 +52,6 @@ func TestNothingIsSentWithoutATimestamp(t *testing.T) {
 		s.expectError("without a timestamp", []op.Outcome{
 			{Err: parts}, s.doRange(&op.CountDatabase{Count: *count}), s.doRange(&op.Changes{Since: 1}),
 		}, ErrClusterDown)
-		if _, err := s.CloseTimestamp(s.ctx, 1); err == nil {
-			t.Error("a timestamp was closed")
-		}
 		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 		defer cancel()
 		s.expectError("a write", s.Do(ctx, []op.Op{set(lowKey), set(lowKey)}), ErrClusterDown)

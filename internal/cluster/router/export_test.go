@@ -8,10 +8,13 @@ import (
 	"kahuna/internal/op"
 )
 
-// CloseTimestamp serves rpc.CloseTimestamp, and returns the indexes of the response.
-func (r *Router) CloseTimestamp(ctx context.Context, ids ...uint32) ([]uint64, error) {
-	resp, err := server{r}.closeTimestamp(ctx, closeRequest{ids})
-	return resp.indexes, err
+// CloseAt serves rpc.CloseAt, and reports for each partition whether the timestamp was closed.
+func (r *Router) CloseAt(ctx context.Context, at op.Timestamp, ids ...uint32) (closed []bool, err error) {
+	resp, err := server{r}.closeAt(ctx, closeAtRequest{at: at, partitions: ids})
+	for _, index := range resp.Items {
+		closed = append(closed, index != closedIndex{})
+	}
+	return closed, err
 }
 
 // CloseAtLeader asks a node to close a timestamp in local replicas.

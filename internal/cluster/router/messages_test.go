@@ -47,8 +47,6 @@ func TestMessageEncoding(t *testing.T) {
 	checkMessage(t, scanResponse{})
 	checkMessage(t, closeAtRequest{at: 5, follower: "f", partitions: []uint32{7, 8}}, []byte{5, 1, 'f', 0, 0, 7, 8})
 	checkMessage(t, closeAtResponse{Items: []closedIndex{{Applied: 4, Commit: raftgroup.Commit{Term: 2, Index: 6}}}}, []byte{4, 2, 6})
-	checkMessage(t, closeRequest{[]uint32{7, 8}}, []byte{7, 8})
-	checkMessage(t, closeResponse{5, []uint64{0, 4}}, []byte{5, 0, 4})
 }
 
 func TestReadRequestRejectsWrites(t *testing.T) {

@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
 	"kahuna/internal/cluster/router"
-	"kahuna/internal/guard"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
@@ -105,32 +104,16 @@ func TestSnapshotReadsThroughAFollower(t *testing.T) {
 	})
 }
 
-// fixedTime is a timestamp source that needs no quorum.
-type fixedTime op.Timestamp
-
-func (f fixedTime) Next(context.Context, int) (op.Timestamp, error) { return op.Timestamp(f), nil }
-
-func (f fixedTime) NextForEntry(ctx context.Context, n int, _ *guard.Notice) (op.Timestamp, guard.Answers, error) {
-	first, err := f.Next(ctx, n)
-	return first, nil, err
-}
-
-// withFixedTime returns another router for the replicas of a node.
-func withFixedTime(t *testing.T, n *node.Node) *router.Router {
-	return router.New(t.Context(), router.DefaultConfig(), router.Deps{
-		Table: n.Router().Table, Endpoint: rpc.New(nil, "other"), Timestamps: fixedTime(clustertest.Now(t, n)),
-	})
-}
-
 // Only a leader with a quorum knows that no write below a timestamp will follow.
 func TestOnlyAConfirmedLeaderClosesATimestamp(t *testing.T) {
 	clustertest.Run(t, 3, 1, func(t *testing.T, c *clustertest.Cluster) {
 		leader := c.AwaitLeader(1)
-		atLeader, atFollower := withFixedTime(t, c.Nodes[leader]), withFixedTime(t, c.Nodes[(leader+1)%3])
+		atLeader, atFollower := c.Nodes[leader].Router(), c.Nodes[(leader+1)%3].Router()
+		at := clustertest.Now(t, c.Nodes[leader])
 		expect := func(step string, r *router.Router, closed bool) {
 			t.Helper()
-			if got, err := r.CloseTimestamp(t.Context(), 9, 1); err != nil || got[0] != 0 || (got[1] != 0) != closed {
-				t.Errorf("%s returned the indexes %v, %v", step, got, err)
+			if got, err := r.CloseAt(t.Context(), at, 9, 1); err != nil || got[0] || got[1] != closed {
+				t.Errorf("%s has closed %v, %v", step, got, err)
 			}
 		}
 		expect("the leader", atLeader, true)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -92,6 +93,26 @@ func TestOldClusterWaitsForAllMembers(t *testing.T) {
 	}
 }
 
+// The transport demands proofs once the cluster state has op.Oldest, so a member without the key would be shut out.
+func TestOldClusterGivesAllMembersThePeerKey(t *testing.T) {
+	onOldCluster(t, func(t *testing.T, c *cluster) {
+		c.stop(0, 1, 2)
+		c.Tune = func(_ int, cfg *node.Config) { cfg.ManualFinalize, cfg.UsesPeerKey = true, true }
+		for i := range 3 {
+			c.Open(i)
+		}
+		isUpgraded := func(n *node.Node) bool { return n.Upgrading() == nil }
+		for !slices.ContainsFunc(c.Nodes[:3], isUpgraded) {
+			time.Sleep(time.Millisecond)
+		}
+		for i := range 3 {
+			if c.Nodes[i].Identity().PeerKey() == "" {
+				t.Errorf("the cluster has reached version %s, but node %d has no key", op.Oldest, i)
+			}
+		}
+	})
+}
+
 // Node 1 was down when the last member joined.
 func TestOldClusterWaitsForAMemberThatOnlyOthersKnow(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
@@ -130,7 +151,7 @@ func TestOldClusterAtNewAddresses(t *testing.T) {
 }
 
 // rollingRelease is the older release that a node's transport accepts.
-const rollingRelease = "1.9.0"
+const rollingRelease = "1.10.0"
 
 // oldPeers makes the other nodes look like an older release.
 type oldPeers struct {
@@ -144,7 +165,7 @@ func (n oldPeers) Call(ctx context.Context, addr string, request []byte) ([]byte
 	case n.release != rollingRelease:
 		return nil, errors.Join(raftgroup.ErrUnreachable, transport.ErrOldRelease{Release: n.release})
 	case rpc.Kind(request[0]) == rpc.UpgradeRoster:
-		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null,"Oldest":7}`), nil
+		return []byte("\x00" + `{"Node":"","Revision":0,"Members":null,"Oldest":8}`), nil
 	}
 	return n.Network.Call(ctx, addr, request)
 }
@@ -168,7 +189,7 @@ func TestOldClusterRefusesBesideAnOlderBuild(t *testing.T) {
 	}
 }
 
-// Release 1.9.0 finalized, and node 2 stopped before it learned of that.
+// Release 1.10.0 finalized, and node 2 stopped before it learned of that.
 func TestOldClusterThatOthersHaveLeft(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Stop(2)
@@ -184,8 +205,8 @@ func TestNewNodeDoesNotJoinAnOldCluster(t *testing.T) {
 	onOldCluster(t, func(t *testing.T, c *cluster) {
 		c.Open(3)
 		time.Sleep(30 * time.Second)
-		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 9") {
-			t.Errorf("beside release 1.9.0, Ready returned %v", err)
+		if err := c.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "has not confirmed cluster version 10") {
+			t.Errorf("beside release 1.10.0, Ready returned %v", err)
 		}
 		c.Stop(3)
 		c.besideRelease("1.6.0")

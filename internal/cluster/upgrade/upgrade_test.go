@@ -45,16 +45,16 @@ func (i *interceptor) HandleCall(ctx context.Context, request []byte) ([]byte, e
 	return i.NetworkHandler.HandleCall(ctx, request)
 }
 
-// oldResponse returns the response of release 1.9.0 to BuildInfo or PinVersion.
+// oldResponse returns the response of release 1.10.0 to BuildInfo or PinVersion.
 func oldResponse(k rpc.Kind) []byte {
 	if k == rpc.BuildInfo {
-		build, _ := json.Marshal(upgrade.Build{Name: "1.9.0", MaxVersion: op.Oldest})
+		build, _ := json.Marshal(upgrade.Build{Name: "1.10.0", MaxVersion: op.Oldest})
 		return append([]byte{0}, build...)
 	}
-	return []byte("\x01its build supports only cluster version 9")
+	return []byte("\x01its build supports only cluster version 10")
 }
 
-// cluster has three nodes at version 9. Node 2 responds as an old build to the methods that refuses selects.
+// cluster has three nodes at version 10. Node 2 responds as an old build to the methods that refuses selects.
 type cluster struct {
 	*clustertest.Cluster
 	dir     string
@@ -93,7 +93,7 @@ func onCluster(t *testing.T, manual map[int]bool, test func(t *testing.T, c *clu
 			c.WaitReady(i)
 		}
 		c.WaitPlaced()
-		c.Stop(0) // It was manual only to keep the cluster at version 9 until node 2 had joined.
+		c.Stop(0) // It was manual only to keep the cluster at version 10 until node 2 had joined.
 		c.Open(0)
 		c.WaitReady(0)
 		test(t, c)
@@ -124,7 +124,7 @@ func (c *cluster) expectBlocked(t *testing.T, reason string) {
 
 func TestAutomaticFinalization(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		c.expectBlocked(t, "node n2 runs build 1.9.0")
+		c.expectBlocked(t, "node n2 runs build 1.10.0")
 		c.Stop(2)
 		c.refuse(none)
 		c.expectBlocked(t, "node n2 is unreachable")
@@ -155,7 +155,7 @@ func TestRollbackDuringFinalization(t *testing.T) {
 	})
 }
 
-// joinOld sends the join request of release 1.9.0 to node 0. The joining node is up only during that request.
+// joinOld sends the join request of release 1.10.0 to node 0. The joining node is up only during that request.
 func (c *cluster) joinOld(ctx context.Context) error {
 	old := placement.Node{ID: fmt.Sprintf("%040x", 99), Name: "old", PeerAddr: "old:1"}
 	e := rpc.New(c.Net.Node(old.PeerAddr), old.ID)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -189,7 +190,9 @@ func TestListenerMustProveItself(t *testing.T) {
 			}
 			defer func() { _ = conn.Close() }()
 			_, _, _ = readHello(conn)
-			_ = writeMessage(conn, nil, make40(answerChallenge))
+			_, _ = testHandshaker(identity{}).challenge(conn)
+			settings, _ := throwawayTLS()
+			conn = tls.Server(conn, settings)
 			_, _ = readMessage(conn)
 			said := putString(putString([]byte{answerWelcome}, ""), "evil")
 			_ = writeMessage(conn, nil, append(said, proof(nil)...))
@@ -264,35 +267,6 @@ func testHandshaker(ident identity) handshaker {
 		identity: ident, mode: modeSecret, keys: [][]byte{testSecret}, serves: true, random: bytes.NewReader(make([]byte, 64)),
 		clusterVersion: func() int { return 0 }, onClaim: func(string) {},
 	}
-}
-
-// TestReplayIsRefused replays the plain messages of the last release to a listener.
-func TestReplayIsRefused(t *testing.T) {
-	b := node(t, "b", newHandler())
-	first := &recorded{Conn: dialTo(t, b)}
-	if err := dialAsLastRelease(first, "", testSecret); err != nil {
-		t.Fatal(err)
-	}
-	again := dialTo(t, b)
-	if _, err := again.Write(first.sent); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readAnswer(again, answerChallenge); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readAnswer(again, answerWelcome); !errors.As(err, new(ErrRefused)) {
-		t.Fatal(err)
-	}
-}
-
-type recorded struct {
-	net.Conn
-	sent []byte
-}
-
-func (r *recorded) Write(p []byte) (int, error) {
-	r.sent = append(r.sent, p...)
-	return r.Conn.Write(p)
 }
 
 func dialTo(t *testing.T, b *Network) net.Conn {

@@ -41,7 +41,7 @@ const (
 // cluster version (see version.go).
 const (
 	versionMajor = 1
-	versionMinor = 9
+	versionMinor = 10
 )
 
 // The flags of a hello and of a challenge.

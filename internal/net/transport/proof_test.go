@@ -17,58 +17,6 @@ import (
 	"time"
 )
 
-// lastRelease is the protocol version of release 1.9.0.
-var lastRelease = version{1, 8}
-
-// dialAsLastRelease performs the dialer's handshake of that release, with a secret unless it is nil.
-func dialAsLastRelease(conn net.Conn, clusterID string, secret []byte) error {
-	h := hello{version: lastRelease, purpose: purposeCalls, ident: identity{clusterID, "old", "old:1"}}
-	var keys [][]byte
-	if secret != nil {
-		h.mode, keys = modeSecret, [][]byte{secret}
-	}
-	transcript := h.encode()
-	transcript = transcript[:len(transcript)-1] // It has no flags.
-	err := writeMessage(conn, magic[:], transcript)
-	challenge, challengeErr := readAnswer(conn, answerChallenge)
-	proof := append([]byte{proofBytes}, prove(roleDialer, append(transcript, challenge...), keys...)...)
-	if err := errors.Join(err, challengeErr, writeMessage(conn, nil, proof)); err != nil {
-		return err
-	}
-	_, err = readAnswer(conn, answerWelcome)
-	return err
-}
-
-// listenAsLastRelease returns the address of a node of that release that has the test's secret and answers every call with "old".
-func listenAsLastRelease(t *testing.T) string {
-	serve := func(conn net.Conn) {
-		defer conn.Close()
-		_, transcript, _ := readHello(conn)
-		challenge := append([]byte{answerChallenge, 1, 0, byte(lastRelease.minor), 0}, make([]byte, nonceBytes)...)
-		_ = writeMessage(conn, nil, challenge)
-		transcript = append(transcript, challenge...)
-		proofs, err := readMessage(conn)
-		if err != nil || !bytes.HasPrefix(proofs[1:], prove(roleDialer, transcript, testSecret)) {
-			_ = refuse(conn, wrongSecret)
-			return
-		}
-		_ = testHandshaker(identity{node: "old"}).welcome(conn, transcript, testSecret)
-		r := frameReader{src: bufio.NewReader(conn), max: 1 << 10}
-		for f, err := r.next(nil); err == nil; f, err = r.next(nil) {
-			status, body := toResponse([]byte("old"), nil, 1<<10)
-			_, _ = conn.Write(appendFrame(nil, kindResponse, f.id, []byte{status}, body))
-		}
-	}
-	l := listen(t, "127.0.0.1:0")
-	t.Cleanup(func() { l.Close() })
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			go serve(conn)
-		}
-	}()
-	return l.Addr().String()
-}
-
 // rawCall sends a request on a connection whose handshake is complete, and waits for the response.
 func rawCall(conn net.Conn) error {
 	if _, err := conn.Write(appendFrame(nil, kindRequest, 1, make([]byte, deadlineBytes), []byte(otherKind+"echo x"))); err != nil {
@@ -185,7 +133,7 @@ func TestRelayCanNeitherDecryptNorDowngrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keep, downgrade := func([]byte) {}, func(message []byte) { message[2] = byte(lastRelease.minor) }
+	keep, downgrade := func([]byte) {}, func(message []byte) { message[2] = versionMinor - 1 }
 	pass := func(near, far net.Conn) (net.Conn, net.Conn) { return near, far }
 	decrypt := func(near, far net.Conn) (net.Conn, net.Conn) {
 		return tls.Server(near, settings), tls.Client(far, settings)
@@ -197,32 +145,6 @@ func TestRelayCanNeitherDecryptNorDowngrade(t *testing.T) {
 			t.Errorf("%s: the call returned %v", name, err)
 		}
 	}
-}
-
-func TestPlainConnectionsEndWithTheFinalization(t *testing.T) {
-	version, finalize := upgradable()
-	rotating := func(c *Config) { c.Secret, c.AlternateSecret = []byte("the next secret of the cluster"), testSecret }
-	n, old := node(t, "n", newHandler(), version, rotating), listenAsLastRelease(t)
-	mustCall(t, n, old, otherKind, "old")
-	joining := dialTo(t, n)
-	if err := errors.Join(dialAsLastRelease(joining, "", testSecret), rawCall(joining)); err != nil {
-		t.Fatalf("before the finalization: %v", err)
-	}
-
-	finalize()
-	if rawCall(joining) == nil {
-		t.Error("an incoming plain connection is still served")
-	}
-	if err := dialAsLastRelease(dialTo(t, n), "", testSecret); !errors.Is(err, ErrRefused{errPlain.Error()}) {
-		t.Errorf("a new incoming plain connection: %v", err)
-	}
-	if _, err := n.Call(t.Context(), old, []byte(otherKind)); !errors.Is(err, ErrConnectionLost) {
-		t.Errorf("the outgoing plain connection: %v", err)
-	}
-	until(t, "the refusal of a new outgoing plain connection", func() bool {
-		_, err := n.Call(t.Context(), old, []byte(otherKind))
-		return errors.Is(err, errPlain)
-	})
 }
 
 func TestBothEndsProveThePassword(t *testing.T) {
@@ -249,15 +171,12 @@ func TestBothEndsProveThePassword(t *testing.T) {
 func TestOnlyUnprovenConnectionsEndWithTheFinalization(t *testing.T) {
 	version, finalize := upgradable()
 	b := node(t, "b", newHandler(), keys(true, "password"), version)
-	member, stranger, old := node(t, "member", newHandler(), keys(true, "password")), node(t, "stranger", newHandler(), keys(false)), dialTo(t, b)
+	member, stranger := node(t, "member", newHandler(), keys(true, "password")), node(t, "stranger", newHandler(), keys(false))
 	mustCall(t, member, b.LocalAddr(), otherKind+"echo x", "x")
 	mustCall(t, stranger, b.LocalAddr(), otherKind+"echo x", "x")
-	if err := errors.Join(dialAsLastRelease(old, "", nil), rawCall(old)); err != nil {
-		t.Fatalf("before the finalization: %v", err)
-	}
 	finalize()
 	mustCall(t, member, b.LocalAddr(), otherKind+"echo x", "x")
-	if _, err := stranger.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo x")); err == nil || rawCall(old) == nil {
+	if _, err := stranger.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo x")); err == nil {
 		t.Error("an unproven connection is still served")
 	}
 }
@@ -313,14 +232,5 @@ func TestOnlyAuthenticatedNodesClaim(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the reports are %q, want %q", name, got, c.want)
 		}
-	}
-}
-
-// The last release does not say whom it expects, and its plain connections are refused.
-func TestLastReleaseAlwaysClaims(t *testing.T) {
-	claimed := make(chan bool, 1)
-	b := node(t, "b", newHandler(), cluster("one"), strict, func(c *Config) { c.OnClaim = func(string) { claimed <- true } })
-	if err := dialAsLastRelease(dialTo(t, b), "two", testSecret); !IsForeign(err) || len(claimed) == 0 {
-		t.Errorf("no claim was reported; the handshake returned %v", err)
 	}
 }

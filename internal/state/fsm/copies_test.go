@@ -18,10 +18,8 @@ import (
 // under a release that does not know the copies.
 type copyHistory struct {
 	*listHistory
-	// oldRelease is set while the store ignores the copies.
-	oldRelease bool
 
-	expired, flushes, crashes, returns, fromCopies int
+	expired, flushes, crashes, fromCopies int
 }
 
 func newCopyHistory(t *testing.T, seed uint64) *copyHistory {
@@ -67,10 +65,8 @@ func (h *copyHistory) step() {
 		h.checkpoint()
 	case n < 45:
 		h.flushAll()
-	case n < 47:
-		h.crash()
 	case n < 49:
-		h.changeRelease()
+		h.crash()
 	case n < 70:
 		h.tendCopies()
 	default:
@@ -128,17 +124,8 @@ func (h *copyHistory) crash() {
 	h.crashes++
 }
 
-func (h *copyHistory) changeRelease() {
-	h.must(h.store().Close())
-	h.oldRelease = !h.oldRelease
-	h.reopen(h.parts[0].dir)
-	if h.store().Copies().State() == storage.CopiesBuilding {
-		h.returns++
-	}
-}
-
 func (h *copyHistory) reopen(dir string) {
-	store := storetest.Open(h.t, dir, func(o *storage.Options) { o.IgnoreCopies = h.oldRelease })
+	store := storetest.Open(h.t, dir)
 	for _, p := range h.parts {
 		p.store, p.dir = store, dir
 		p.open(p.ID())
@@ -148,7 +135,6 @@ func (h *copyHistory) reopen(dir string) {
 // tendCopies does the collector's part.
 func (h *copyHistory) tendCopies() {
 	switch copies := h.store().Copies(); {
-	case h.oldRelease:
 	case h.r.IntN(30) == 0:
 		h.must(copies.Stop())
 	case copies.InPass() && h.r.IntN(10) > 0:
@@ -233,7 +219,7 @@ func TestCopiesAgainstPointReads(t *testing.T) {
 				}
 			}
 			for what, n := range map[string]int{
-				"expiries": h.expired, "flushes": h.flushes, "crashes": h.crashes, "returns": h.returns, "splits": h.splits,
+				"expiries": h.expired, "flushes": h.flushes, "crashes": h.crashes, "splits": h.splits,
 				"snapshots": h.installed, "intents": h.intents, "collected versions": h.collected, "reads of copies": h.fromCopies,
 			} {
 				if n == 0 {

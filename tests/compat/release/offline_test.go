@@ -12,7 +12,7 @@ import (
 // kills and upgrades it. It compiles only the oldest and the newest release that need such an upgrade.
 // TestStoredData covers the data of those in between.
 func TestUpgradeOfAllNodesAtOnce(t *testing.T) {
-	for _, release := range []string{releases[0], "1.8.0"} {
+	for _, release := range []string{releases[0], "1.9.0"} {
 		t.Run(release, func(t *testing.T) { testUpgradeOfAllNodesAtOnce(t, release) })
 	}
 }
@@ -52,16 +52,16 @@ func testUpgradeOfAllNodesAtOnce(t *testing.T, release string) {
 		nodes[i%3].await(fmt.Sprint("value", i), "HGET", fmt.Sprint("hash", i), "field")
 	}
 	nodes[1].await("alice", "LOCKINFO", "held")
-	nodes[2].await("cluster_version:9", "INFO", "cluster") // The nodes have upgrade-finalize set to manual.
+	nodes[2].await("cluster_version:10", "INFO", "cluster") // The nodes have upgrade-finalize set to manual.
 	nodes[2].await("", "XADD", "stream", "*", "field", "value")
 	nodes[0].await("OK", "NODE", "FINALIZE")
-	nodes[1].await("cluster_version:10", "INFO", "cluster")
+	nodes[1].await("cluster_version:11", "INFO", "cluster")
 	for _, violation := range compareReplicas(t, nodes) {
 		t.Error(violation)
 	}
 }
 
-// Release 1.9.0 also serves at version 8. A rolling upgrade needs it to be finalized.
+// Release 1.10.0 also serves at version 9. A rolling upgrade needs it to be finalized.
 func TestRollingUpgradeNeedsFinalizedRelease(t *testing.T) {
 	old := releasedBinary(t, previous)
 	nodes := unfinalizedCluster(t, old)
@@ -69,7 +69,7 @@ func TestRollingUpgradeNeedsFinalizedRelease(t *testing.T) {
 	nodes[1].run(old)
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	nodes[1].run(binary)
-	nodes[1].await("1.8.0", "GET", "written-by")
+	nodes[1].await("1.9.0", "GET", "written-by")
 }
 
 func TestUpgradeOfUnfinalizedReleaseAtOnce(t *testing.T) {
@@ -80,23 +80,23 @@ func TestUpgradeOfUnfinalizedReleaseAtOnce(t *testing.T) {
 		m.spawn(binary)
 	}
 	for _, m := range nodes {
-		m.await("1.8.0", "GET", "written-by")
-		m.await("cluster_version:9", "INFO", "cluster")
+		m.await("1.9.0", "GET", "written-by")
+		m.await("cluster_version:10", "INFO", "cluster")
 	}
 	nodes[1].run(old) // The way back is still open.
-	nodes[1].await("1.8.0", "GET", "written-by")
+	nodes[1].await("1.9.0", "GET", "written-by")
 }
 
-// unfinalizedCluster returns two nodes that run an old binary at version 8, with a key that release 1.8.0 has written.
+// unfinalizedCluster returns two nodes that run an old binary at version 9, with a key that release 1.9.0 has written.
 func unfinalizedCluster(t *testing.T, old string) []*member {
 	nodes := newMembers(t, 2)
-	nodes[0].run(releasedBinary(t, "1.8.0"))
-	nodes[0].await("OK", "SET", "written-by", "1.8.0")
+	nodes[0].run(releasedBinary(t, "1.9.0"))
+	nodes[0].await("OK", "SET", "written-by", "1.9.0")
 	for _, m := range nodes {
 		m.manual = true
 		m.run(old)
 	}
-	nodes[1].await("cluster_version:8", "INFO", "cluster")
+	nodes[1].await("cluster_version:9", "INFO", "cluster")
 	return nodes
 }
 

@@ -41,6 +41,6 @@ func TestUpgradeProcedure(t *testing.T) {
 		m.await("the release", "GET", "written-by")
 	}
 	for _, m := range nodes {
-		m.await("cluster_version:10", "INFO", "cluster")
+		m.await("cluster_version:11", "INFO", "cluster")
 	}
 }

@@ -77,7 +77,7 @@ func upgradeTwice(t *testing.T, nodes []*member, old string) *counters {
 	}
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:10", "INFO", "cluster")
+		m.await("cluster_version:11", "INFO", "cluster")
 	}
 	c.throughEach(t, nodes)
 	return c
@@ -153,4 +153,28 @@ func TestUpgradeWithOnlyAPassword(t *testing.T) {
 	late.args = []string{"--requirepass", "second"}
 	late.run(binary)
 	nodes[0].await("nodes:4", "INFO", "cluster")
+}
+
+// The members of 1.9.0 have no peer key, and these have no setting from which they could prove the password.
+func TestUpgradeOfAllNodesWithOnlyAPassword(t *testing.T) {
+	old, nodes := releasedBinary(t, "1.9.0"), newMembers(t, 3)
+	for _, m := range nodes {
+		m.run(old)
+	}
+	nodes[0].await("placement:complete", "INFO", "cluster")
+	nodes[0].await("OK", "CONFIG", "SET", "requirepass", "stored")
+	for _, m := range nodes {
+		m.password = "stored"
+		m.await("OK", "SET", "k", m.name)
+	}
+	for range 2 { // The second start needs the key.
+		killAll(nodes)
+		for _, m := range nodes {
+			m.spawn(binary)
+		}
+		for _, m := range nodes {
+			m.await("OK", "SET", "k", m.name)
+			m.await("cluster_version:10", "INFO", "cluster")
+		}
+	}
 }

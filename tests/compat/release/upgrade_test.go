@@ -181,7 +181,7 @@ func TestRollingUpgrade(t *testing.T) {
 	progress(nodes[2])
 	install(nodes[0], binary)
 	install(nodes[1], binary)
-	nodes[1].await("cluster_version:9", "INFO", "cluster")
+	nodes[1].await("cluster_version:10", "INFO", "cluster")
 	install(nodes[2], old)
 	nodes[0].await(previous, "NODE", "INFO", "n2")
 	nodes[0].await("ERR cannot finalize the upgrade: node n2 runs build "+previous, "NODE", "FINALIZE")
@@ -204,7 +204,7 @@ func TestRollingUpgrade(t *testing.T) {
 func finalize(t *testing.T, nodes []*member, late *member, old string, progress func(*member)) {
 	nodes[0].await("OK", "NODE", "FINALIZE")
 	for _, m := range nodes {
-		m.await("cluster_version:10", "INFO", "cluster")
+		m.await("cluster_version:11", "INFO", "cluster")
 	}
 	progress(nodes[0])
 
@@ -216,7 +216,7 @@ func finalize(t *testing.T, nodes []*member, late *member, old string, progress 
 	nodes[1].run(binary)
 	progress(nodes[1])
 	await(t, func() error {
-		if want := "the cluster is at version 10"; !strings.Contains(late.log(), want) {
+		if want := "the cluster is at version 11"; !strings.Contains(late.log(), want) {
 			return fmt.Errorf("the joining release has not logged %q", want)
 		}
 		return nil

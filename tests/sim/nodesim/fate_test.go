@@ -32,12 +32,12 @@ type fate struct {
 	syncs    atomic.Int64 // of node 0
 }
 
-func onFate(t *testing.T, version op.ClusterVersion, test func(t *testing.T, f *fate)) {
+func onFate(t *testing.T, test func(t *testing.T, f *fate)) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &fate{Cluster: clustertest.New(t, dir, 3, roundPartitions, 1)}
 		defer f.Close()
-		f.Version, f.Tune = version, f.tune
+		f.Tune = f.tune
 		f.OpenAll()
 		for id := range uint32(roundPartitions + 1) {
 			f.Wait(func() error { return f.Nodes[0].Operator().Lead(t.Context(), id, f.Nodes[0].Stats().NodeID) })
@@ -148,7 +148,7 @@ func TestPartitionsShareWorkNotFate(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onFate(t, op.Newest, func(t *testing.T, f *fate) {
+			onFate(t, func(t *testing.T, f *fate) {
 				for _, b := range f.run(t, time.Second, func() { fault(f) }) {
 					tooLong := slices.ContainsFunc(b.delayed, func(d delay) bool { return b.renews || d.took > delayMax })
 					again := slices.ContainsFunc(b.delayed, func(d delay) bool { return d.began > b.delayed[0].began+episodeMax })
@@ -164,26 +164,19 @@ func TestPartitionsShareWorkNotFate(t *testing.T) {
 	}
 }
 
-// Four partitions need about as many messages and syncs as one would. Below version 10, no node sends a bundle.
+// Four partitions need about as many messages and syncs as one would.
 func TestPartitionsShareMessagesAndSyncs(t *testing.T) {
 	longtest.SkipIfShort(t)
 	t.Parallel()
-	onFate(t, op.V9, func(t *testing.T, f *fate) {
+	onFate(t, func(t *testing.T, f *fate) {
 		const periods = 50
-		measure := func() (calls, syncs int) {
-			calls, syncs = f.Net.Counters().Calls, int(f.syncs.Load())
-			f.run(t, periods*4*time.Millisecond, func() {})
-			return f.Net.Counters().Calls - calls, int(f.syncs.Load()) - syncs
-		}
-		apart, _ := measure()
-		if n := f.bundles.Load(); n > 0 {
-			t.Errorf("%d bundles were sent at version 9", n)
-		}
-		f.Finalize()
-		calls, syncs := measure()
-		t.Logf("%d calls at version 9, and %d calls and %d syncs at version 10", apart, calls, syncs)
-		if 2*calls > apart || syncs > periods*roundPartitions {
-			t.Errorf("%d calls became %d, with %d syncs for %d writes", apart, calls, syncs, periods*roundPartitions*len(f.Nodes))
+		calls, syncs := f.Net.Counters().Calls, int(f.syncs.Load())
+		f.run(t, periods*4*time.Millisecond, func() {})
+		calls, syncs = f.Net.Counters().Calls-calls, int(f.syncs.Load())-syncs
+		writes := periods * roundPartitions * len(f.Nodes)
+		t.Logf("%d writes took %d calls and %d syncs", writes, calls, syncs)
+		if calls > writes || syncs > periods*roundPartitions {
+			t.Error("the partitions do not share their messages and syncs")
 		}
 	})
 }

@@ -20,7 +20,7 @@ var (
 type updateRequest struct {
 	session longpoll.ID
 	first   bool
-	// reserved is 0. Release 1.9.0 sends and expects it, so removing it would take a second encoding.
+	// reserved is 0. Release 1.10.0 sends and expects it, so removing it would take a second encoding.
 	reserved uint64
 	queries  []watchedQuery `codec:"omitempty"`
 }

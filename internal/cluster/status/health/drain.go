@@ -2,33 +2,34 @@ package health
 
 import (
 	"slices"
-	"strings"
 
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/placement"
 )
 
-// These begin the entries of Report.Operations for a node's drain and removal. Its name follows.
-const (
-	drainingNode = "draining node "
-	removingNode = "removing node "
-)
+// departure describes the node's drain or removal. It returns "" if there is none, or if it has finished.
+func (n *Node) departure() string {
+	switch {
+	case n.Status == placement.Leaving.String() && !n.Replaced:
+		return "removing node " + n.DisplayName()
+	case n.Status == placement.Draining.String() && !n.Drained:
+		return "draining node " + n.DisplayName()
+	}
+	return ""
+}
 
-// departures describes the drains and removals that have not finished. It reads Operations, because releases
-// before 1.9.0 show only there whether a drain has finished.
+// departures describes the drains and removals that have not finished, with their progress.
 func (r *Report) departures() (all []string) {
-	for _, operation := range r.Operations {
-		name, found := strings.CutPrefix(operation, drainingNode)
-		if !found {
-			name, found = strings.CutPrefix(operation, removingNode)
-		}
-		if !found {
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		departure := n.departure()
+		if departure == "" {
 			continue
 		}
-		if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.DisplayName() == name && n.GroupsLeft > 0 }); i >= 0 {
-			operation += " (" + text.Count(r.Nodes[i].GroupsLeft, "group") + " left)"
+		if n.GroupsLeft > 0 {
+			departure += " (" + text.Count(n.GroupsLeft, "group") + " left)"
 		}
-		all = append(all, operation)
+		all = append(all, departure)
 	}
 	return all
 }

@@ -366,11 +366,9 @@ func (v *view) operations(r *Report) []string {
 	for _, p := range r.Replacements {
 		all = append(all, "filling the replaced disk of "+p.Node+": "+p.progress())
 	}
-	for _, id := range v.state.Members() {
-		if n := v.state.Node(id); n.Status == placement.Leaving && !v.replaced(id) {
-			all = append(all, removingNode+v.state.DisplayName(id))
-		} else if n.Status == placement.Draining && !v.nodes[id].Drained {
-			all = append(all, drainingNode+v.state.DisplayName(id))
+	for i := range r.Nodes {
+		if departure := r.Nodes[i].departure(); departure != "" {
+			all = append(all, departure)
 		}
 	}
 	for _, c := range v.state.Changes {
