@@ -51,7 +51,7 @@ func TestInstallFromDeb(t *testing.T) {
 		}
 	})
 
-	install, use, _ := strings.Cut(docrun.Blocks(t, page("install.md"), "From a deb", 1)[0], "sudo systemctl enable --now kahuna")
+	install, use, _ := strings.Cut(strings.Join(docrun.Blocks(t, page("install.md"), "From a deb", 2), ""), "sudo systemctl enable --now kahuna")
 	sh.Run("mkdir -p ROOT/var/lib/dpkg/{info,updates} && touch ROOT/var/lib/dpkg/status\n" + install)
 	checkNotices(t, sh, "gzip -dc ROOT/usr/share/doc/kahuna/THIRD-PARTY-NOTICES.gz")
 	checkManual(t, filepath.Join(system, "usr/share/doc/kahuna"))

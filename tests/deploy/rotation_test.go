@@ -328,16 +328,18 @@ func TestThreeToFiveReplicas(t *testing.T) {
 	l.checkCounter(4)
 }
 
-// Nodes that have each run alone are separate clusters, whatever their join lists say later.
+// A node without join creates a separate cluster at an address that the others list.
 func TestSeparateClustersAreReported(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 3)
-	for i, sh := range s.shells[:2] {
-		alone, _ := sh.Start(strings.Join(s.listeners(i), " ") + " kahuna server --data-dir /var/lib/kahuna")
-		awaitReply(t, s.client(i, ""), "PONG", "PING")
-		alone.Kill()
-		sh.Start(s.start)
-	}
+	alone, _ := s.shells[0].Start(strings.Join(s.listeners(0), " ") + " kahuna server --data-dir /var/lib/kahuna")
+	awaitReply(t, s.client(0, ""), "PONG", "PING")
+	alone.Kill()
+	s.shells[0].Start(s.start)
+	s.shells[2].Start(s.start)
+	awaitReply(t, s.client(2, s.password), "OK", "CONFIG", "SET", "replication-factor", "1")
+	s.shells[1].Run("sed -i '/^join /d; /^bootstrap-expect /d' kahuna.toml")
+	s.shells[1].Start(s.start)
 	await(t, func() error {
 		out, _ := s.shells[0].Try("kahuna status --config kahuna.toml")
 		if !strings.HasPrefix(out, "degraded: another cluster runs at "+s.addr(1, "6381")) {

@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/placement"
 )
 
 // A node without join creates a cluster on an empty directory. If that directory is a mount point without its volume, the new
@@ -76,20 +79,50 @@ func (k *kahunaNode) isAlone(identity *membership.Identity) bool {
 	return state != nil && len(state.Nodes) == 1
 }
 
-// awaitClaims gives the members of another cluster time to dial a node that is about to become a founder. A node on
-// loopback without a secret skips that, because it is usually the only one and must start quickly.
+// Without a secret or peer TLS, all nodes are on one machine. A new one is usually the only one and must start quickly, so it
+// listens for claims only for localClaimWait. In return, members dial a stopped member every localClaimInterval.
+const (
+	localClaimWait     = 750 * time.Millisecond
+	localClaimInterval = 200 * time.Millisecond
+)
+
+// claimStoppedMembers keeps dialing the members that are down until ctx is done.
+func (k *kahunaNode) claimStoppedMembers(ctx context.Context) {
+	for clock.Pause(ctx, localClaimInterval) {
+		for _, member := range k.node.Router().State().Nodes {
+			if member.Status != placement.Left {
+				k.network.Redial(member.PeerAddr)
+			}
+		}
+	}
+}
+
+// claimWait returns how long a node that is about to become a founder listens for claims.
+func claimWait(cfg *config.Config) time.Duration {
+	_, port, _ := net.SplitHostPort(cfg.PeerListen) // The node has bound the address.
+	switch {
+	case port == "0" && cfg.AdvertisePeerPort == 0: // No cluster can know the address.
+		return 0
+	case authenticatesPeers(cfg):
+		return membership.MemberDialWait
+	}
+	return localClaimWait
+}
+
+// awaitClaims gives the members of another cluster time to dial a node that is about to become a founder.
 func (k *kahunaNode) awaitClaims(ctx context.Context, identity *membership.Identity) error {
-	if !identity.IsFounder() || identity.Cluster() != "" || !authenticatesPeers(k.cfg) {
+	wait := claimWait(k.cfg)
+	if !identity.IsFounder() || identity.Cluster() != "" || wait == 0 {
 		return nil
 	}
-	k.log.Info().Dur("wait-ms", membership.MemberDialWait).Msg("waiting for connections from an existing cluster before creating one")
+	k.log.Info().Dur("wait-ms", wait).Msg("waiting for connections from an existing cluster before creating one")
 	k.network.Listen()
 	select {
 	case err := <-k.failed:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(membership.MemberDialWait):
+	case <-time.After(wait):
 		return nil
 	}
 }

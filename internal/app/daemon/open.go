@@ -76,6 +76,7 @@ func openNode(ctx context.Context, cfg *config.Config, ports *ports, pool *memor
 	}
 	if !authenticatesPeers(cfg) {
 		k.background(k.recordProtection)
+		k.background(k.claimStoppedMembers)
 	}
 	return k, nil
 }
@@ -98,7 +99,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		handler.Auth().Follow(ctx, func(err error) { log.Error().Err(err).Msg("failed to load ACL users; keeping the previous rules") })
 	})
 	k.background(k.backups.Run)
-	k.background(n.Membership().WatchForeign)
+	k.background(k.watchForeign)
 	k.console = console.New(console.Options{
 		Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log, RequireTLS: cfg.ListenTLS,
 	})
@@ -224,11 +225,11 @@ func (k *kahunaNode) Collector() prometheus.Collector {
 // knowsCluster reports whether the node is a member: its meta replica has the users, and its
 // router has a cluster state that lists this node. A new replica replays the meta log, so an earlier
 // state can have an outdated cluster version and outdated users. A new cluster must also have
-// its replicas. The cluster's settings are in effect when it returns true.
+// its replicas, and the only member of a cluster must have checked its join list. The cluster's settings are in effect when it returns true.
 func (k *kahunaNode) knowsCluster() bool {
 	n := k.node
 	return n.Upgrading() == nil && n.Meta().HasState() && n.Router().State().Node(n.Identity().Node()) != nil &&
-		!n.Membership().Forming() && k.settings.Refresh() == nil
+		!n.Membership().Forming() && !n.Membership().AwaitsJoinCheck() && k.settings.Refresh() == nil
 }
 
 // clusterView implements command.Cluster.

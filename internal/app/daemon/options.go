@@ -37,7 +37,7 @@ func clusterConfig(cfg *config.Config, ports *ports, identity *membership.Identi
 		Settings: s, Clock: clock.Real(), Network: k.network, RandomID: randomID, Identity: identity, Logger: log,
 		DiskFree: func() (uint64, error) { return diskfree.Bytes(cfg.DataDir) }, LogDiskFree: logDiskFree(cfg.DataDir),
 		CPU: cpuUse, RoutingClients: k.routingClients, Gate: k.gate,
-		Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers, UsesPeerKey: !authenticatesPeers(cfg),
+		Resolve: transport.Resolve, MemberCallers: k.network.MemberCallers, UsesPeerKey: !authenticatesPeers(cfg), WatchesForeign: true,
 		Register: k.register, OnChanges: k.changed, OnLease: k.leaseDue, OnFatal: k.fail, OnJoined: k.network.Reconnect,
 		ClientAddr: advertised(cfg, ports.client.Addr(), cfg.AdvertisePort), ClusterAddr: advertised(cfg, ports.cluster.Addr(), cfg.AdvertiseClusterPort),
 		Build: version.Get().Name(), ManualFinalize: cfg.UpgradeFinalize == "manual",

@@ -70,7 +70,7 @@ func simulate(t *testing.T, cfg *config.Config, nodes int, test func(s *simulate
 func (s *simulated) start(i int) {
 	base, cfg, log := s.Config(i), *s.cfg, zerolog.New(&s.log)
 	cfg.DataDir, cfg.Name, cfg.Join = base.DataDir, base.Name, base.Join
-	k := &kahunaNode{cfg: &cfg, log: log, memory: newClientPool(&cfg), gate: cpugate.New(simulatedCores)}
+	k := &kahunaNode{cfg: &cfg, log: log, memory: newClientPool(&cfg), gate: cpugate.New(simulatedCores), failed: make(chan error, 1)}
 	k.audit = audit.New(log)
 	clients := newPipeListener(10 * i)
 	ports := &ports{client: clients, cluster: newPipeListener(10*i + 1), peer: clients, admin: clients}

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,41 +13,79 @@ import (
 	"kahuna/internal/net/transport"
 )
 
+// A node that has run alone keeps its own cluster when it later gets a join list. Its clients take it for a member of the
+// cluster in that list, and both grant the same locks. The only member of a cluster therefore checks its join list before it
+// admits clients or new members, and stops if a node of another cluster answers.
+//
+// A node answers handshakes before it begins its check. Of two such nodes that reach each other, the later one thus finds the
+// earlier one. An address that does not answer in time may belong to another cluster too, so the checks continue.
+
 const (
+	// firstCheckTimeout is how long join addresses that do not answer delay the start of a cluster's only member.
+	firstCheckTimeout = time.Second
 	// foreignInterval is the time between two checks of the join addresses.
 	foreignInterval = 5 * time.Second
 	// foreignLogInterval is how often a node repeats the error about one address.
 	foreignLogInterval = time.Minute
 )
 
+// ForeignError is the address of a node of another cluster, for which the only member of a cluster must stop.
+type ForeignError string
+
+func (addr ForeignError) Error() string {
+	return "this node is the only member of its own cluster, but the node at " + string(addr) + " in join belongs to another cluster, " +
+		"so both would grant the same locks"
+}
+
+// AwaitsJoinCheck reports whether this node is the only member of its cluster, and WatchForeign has yet to check its join
+// list. A node that has just won the bootstrap vote has found all of that list empty.
+func (m *Manager) AwaitsJoinCheck() bool {
+	return m.cfg.WatchesForeign && len(m.cfg.Join) > 0 && !m.joinChecked.Load() && !m.Founding() && m.alone()
+}
+
+// alone reports whether this node is the only member of its cluster.
+func (m *Manager) alone() bool {
+	return slices.Equal(m.cfg.Router.State().Members(), []string{m.cfg.Self.ID})
+}
+
+// checkJoin returns a ForeignError if another cluster answers at a join address. A name that resolves slowly does not delay
+// the others.
+func (m *Manager) checkJoin(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, firstCheckTimeout)
+	defer cancel()
+	found := slices.Concat(taskgroup.Map(m.cfg.Join, func(addr string) []string {
+		return m.findForeign(ctx, slices.Concat(m.resolve(ctx, addr).families...))
+	})...)
+	if len(found) > 0 {
+		return ForeignError(found[0])
+	}
+	return nil
+}
+
 // WatchForeign looks for nodes of other clusters at the join addresses, and at the addresses of
 // unreachable members, until ctx is done. Each such cluster grants the same locks as this one to
-// clients that take them for one cluster.
-func (m *Manager) WatchForeign(ctx context.Context) {
-	logged := map[string]time.Duration{}
-	for pause := joinPauseMax; clock.Pause(ctx, pause); {
-		if m.cfg.Identity.Cluster() == "" {
-			continue
-		}
-		pause = foreignInterval
-		addrs := m.suspectAddresses(ctx)
-		errs := taskgroup.Map(addrs, func(addr string) error {
-			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-			defer cancel()
-			_, err := leadersRPC.CallAddress(ctx, m.cfg.Endpoint, addr, leadersRequest{}) // The request has no effect.
+// clients that take them for one cluster. If this node has no other member, WatchForeign returns a
+// ForeignError, and the node must stop. The node must know its cluster state.
+func (m *Manager) WatchForeign(ctx context.Context) error {
+	if m.AwaitsJoinCheck() {
+		if err := m.checkJoin(ctx); err != nil || ctx.Err() != nil {
 			return err
-		})
-		var found []string
-		for i, addr := range addrs {
-			if !transport.IsForeign(errs[i]) {
-				delete(logged, addr)
-				continue
-			}
-			found = append(found, addr)
+		}
+	}
+	m.joinChecked.Store(true)
+	logged := map[string]time.Duration{} // has the addresses that the previous check has found
+	for pause := joinPauseMax; clock.Pause(ctx, pause); pause = foreignInterval {
+		found := m.findForeign(ctx, m.suspectAddresses(ctx))
+		maps.DeleteFunc(logged, func(addr string, _ time.Duration) bool { return !slices.Contains(found, addr) })
+		for _, addr := range found {
 			now := m.cfg.Clock.Mono()
-			if at, known := logged[addr]; !known || now-at >= foreignLogInterval {
+			at, known := logged[addr]
+			if known && m.alone() { // A node that was found only once may have stopped at its own first check.
+				return ForeignError(addr)
+			}
+			if !known || now-at >= foreignLogInterval {
 				logged[addr] = now
-				m.cfg.Logger.Error().Err(errs[i]).Str("peer", addr).Str("cluster", m.cfg.Identity.Cluster()).
+				m.cfg.Logger.Error().Str("peer", addr).Str("cluster", m.cfg.Identity.Cluster()).
 					Msg("a node of another cluster has an address of this one, and both grant the same locks; " +
 						"start the node of the unwanted cluster with an empty data directory, or correct join")
 			}
@@ -55,6 +94,23 @@ func (m *Manager) WatchForeign(ctx context.Context) {
 		m.foreign = found
 		m.mu.Unlock()
 	}
+	return nil
+}
+
+// findForeign returns those addresses at which a node of another cluster answers.
+func (m *Manager) findForeign(ctx context.Context, addrs []string) (found []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	errs := taskgroup.Map(addrs, func(addr string) error {
+		_, err := leadersRPC.CallAddress(ctx, m.cfg.Endpoint, addr, leadersRequest{}) // The request has no effect.
+		return err
+	})
+	for i, addr := range addrs {
+		if transport.IsForeign(errs[i]) {
+			found = append(found, addr)
+		}
+	}
+	return found
 }
 
 // suspectAddresses returns the addresses of the join list and of the members, except those at which a

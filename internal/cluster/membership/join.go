@@ -386,7 +386,7 @@ func (m *Manager) handleJoin(ctx context.Context, req joinRequest) (resp joinRes
 	if node.ID == "" {
 		return resp, rpc.Refuse(rpc.ErrBadRequest)
 	}
-	if m.cfg.Replicas.Get(fsm.Meta) == nil || m.cfg.Router.Routes().Version == 0 {
+	if m.cfg.Replicas.Get(fsm.Meta) == nil || m.cfg.Router.Routes().Version == 0 || m.AwaitsJoinCheck() {
 		return resp, rpc.Refuse(errNotJoined)
 	}
 	s := m.cfg.Router.State()

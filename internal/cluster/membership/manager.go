@@ -59,6 +59,8 @@ type Config struct {
 	MemberCallers func() []string
 	// UsesPeerKey means that the nodes have neither a cluster secret nor peer TLS; see peerkey.go.
 	UsesPeerKey bool
+	// WatchesForeign means that the caller runs WatchForeign; see AwaitsJoinCheck.
+	WatchesForeign bool
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
 
@@ -90,6 +92,8 @@ type Manager struct {
 	stopping   atomic.Bool
 	forming    atomic.Bool // see Forming
 	founding   atomic.Bool // see Founding
+	// joinChecked is set once WatchForeign has passed its first check.
+	joinChecked atomic.Bool
 	// announced is set once this process has written its address to the cluster state. If the state
 	// has another address after that, a second process uses this node's ID.
 	announced atomic.Bool

@@ -19,13 +19,16 @@ type joinEntry struct {
 func (m *Manager) resolveJoin(ctx context.Context) []joinEntry {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.RequestTimeout)
 	defer cancel()
-	return taskgroup.Map(m.cfg.Join, func(addr string) joinEntry {
-		entry := joinEntry{typed: addr, families: [][]string{{addr}}}
-		if m.cfg.Resolve != nil && addr != m.cfg.Self.PeerAddr {
-			entry.families, entry.err = m.cfg.Resolve(ctx, addr)
-		}
-		return entry
-	})
+	return taskgroup.Map(m.cfg.Join, func(addr string) joinEntry { return m.resolve(ctx, addr) })
+}
+
+// resolve resolves one item of the join list.
+func (m *Manager) resolve(ctx context.Context, addr string) joinEntry {
+	entry := joinEntry{typed: addr, families: [][]string{{addr}}}
+	if m.cfg.Resolve != nil && addr != m.cfg.Self.PeerAddr {
+		entry.families, entry.err = m.cfg.Resolve(ctx, addr)
+	}
+	return entry
 }
 
 func addressesOf(entries []joinEntry) (addrs []string) {

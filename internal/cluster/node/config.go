@@ -85,10 +85,11 @@ type Config struct {
 	// CPU and RoutingClients are described in nodestatus.Config.
 	CPU            func() (used, waited time.Duration, cores int)
 	RoutingClients func() bool
-	// Resolve, MemberCallers and UsesPeerKey are described in membership.Config.
-	Resolve       func(ctx context.Context, addr string) ([][]string, error)
-	MemberCallers func() []string
-	UsesPeerKey   bool
+	// Resolve, MemberCallers, UsesPeerKey and WatchesForeign are described in membership.Config.
+	Resolve        func(ctx context.Context, addr string) ([][]string, error)
+	MemberCallers  func() []string
+	UsesPeerKey    bool
+	WatchesForeign bool
 
 	// Groups, if set, replaces Raft in simulations. It receives the node's ID and raftgroup.HostConfig.Piggyback.
 	Groups func(node string, piggyback raftgroup.Piggyback) partition.Groups

@@ -205,6 +205,35 @@ func TestRedialing(t *testing.T) {
 	})
 }
 
+func TestRedialSkipsTheBackoffOfAStoppedPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPipes()
+		a := p.node(t, "a", newHandler())
+		defer p.close(t, a)
+		redial := func() int {
+			before := len(p.dialed())
+			a.Redial("b")
+			synctest.Wait()
+			return len(p.dialed()) - before
+		}
+		if redial() != 0 {
+			t.Error("a peer that was never called is dialed")
+		}
+		if _, err := a.Call(t.Context(), "b", []byte{heartbeatKind}); !errors.Is(err, raftgroup.ErrUnreachable) {
+			t.Fatal(err)
+		}
+		for range 5 {
+			if redial() != 1 {
+				t.Error("the stopped peer is not dialed")
+			}
+		}
+		defer p.close(t, p.node(t, "b", newHandler()))
+		if redial() != 1 || redial() != 0 {
+			t.Error("the running peer is not dialed exactly once")
+		}
+	})
+}
+
 // A peer that accepts connections and closes them at once is not dialed in a tight loop.
 func TestBackoffAfterImmediateClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -78,6 +78,22 @@ func (n *Network) Probe(ctx context.Context, addr string, request []byte) ([]byt
 	return p.lanes[laneProbe].call(ctx, request)
 }
 
+// Redial dials a peer without a backoff if the last attempt has found no process at its address. It does not block.
+func (n *Network) Redial(addr string) {
+	p, err := n.peer(addr)
+	if err != nil {
+		return
+	}
+	l := &p.lanes[laneControl]
+	l.mu.Lock()
+	down := refusesConnections(l.lastErr)
+	l.mu.Unlock()
+	if down {
+		l.resetBackoff()
+		_, _, _ = l.connOrAttempt() // The lane keeps the result.
+	}
+}
+
 // limits returns the limits of the lane's connection. The bulk lane may stall as long as a stream,
 // because the loss of the control connection also closes it.
 func (l *lane) limits() Limits {
