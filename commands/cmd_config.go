@@ -28,7 +28,7 @@ func configRow() command.Row {
 			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
 				Complexity: command.Linear("settings"), Parse: parseConfigSet,
 				Summary: "Change settings. requirepass, notify-keyspace-events, replication-factor, leader-zones and history-retention-ms change " +
-					"permanently for the whole cluster. These change on this node until it restarts: timeout, maxclients, " +
+					"permanently for the whole cluster, and sequence-skip 0 ends the skip of new sequences after a restore. These change on this node until it restarts: timeout, maxclients, " +
 					"tcp-keepalive, loglevel, slowlog-log-slower-than, slowlog-max-len, latency-tracking, " +
 					"latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, " +
 					"output-buffer-bytes-max and push-buffer-bytes-max. Redis's encoding settings, such as " +

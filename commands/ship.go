@@ -146,7 +146,7 @@ var errDeclined = errors.New("the command must run on the client's node")
 // calls of a script are authorized here, and only if this node has the same rules for the user.
 func (h *Handler) Execute(ctx context.Context, encoded []byte) func(tx coord.Doer) ([]byte, error) {
 	m, ok := h.decodeShipment(encoded)
-	if !ok {
+	if !ok || h.usersCheck.pending() { // Until that check, the node may also lack settings that the commands depend on.
 		return nil
 	}
 	entry := h.auth.Users.Get(m.user)

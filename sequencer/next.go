@@ -22,7 +22,7 @@ func Next(v mvcc.View, o *op.SeqNext) (op.Result, error) {
 	}
 	s := state{seq}
 	if !found {
-		s = state{op.SeqState{SeqSettings: Options{}.Settings(), Created: v.Now()}}
+		s = newState(Options{}.Settings(), v.Now(), o.Skip)
 	} else if len(o.Idem) > 0 {
 		if res, known, err := lookupIdem(v, o, s.Created); err != nil || known {
 			return res, err

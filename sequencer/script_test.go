@@ -17,8 +17,8 @@ func TestScripts(t *testing.T) {
 
 // runCommand runs one command of a script:
 //
-//	create NAME [start N] [step N] [min N] [max N] [cycle]
-//	next NAME [count N] [idem KEY MS]
+//	create NAME [start N] [step N] [min N] [max N] [cycle] [skip N]
+//	next NAME [count N] [idem KEY MS] [skip N]
 //	set NAME VALUE [force]
 //	alter NAME [step N] [min N] [max N] [cycle | nocycle]
 //	del NAME
@@ -42,6 +42,7 @@ func parse(a *viewtest.Args) op.Op {
 		o.SeqSettings = Options{
 			Start: option(a, "start"), Step: option(a, "step"), Min: option(a, "min"), Max: option(a, "max"), Cycle: a.Is("cycle"),
 		}.Settings()
+		o.Skip = uint64(or(option(a, "skip"), 0))
 		return o
 	case "next":
 		o := &op.SeqNext{Name: a.Bytes(), Count: 1}
@@ -51,6 +52,7 @@ func parse(a *viewtest.Args) op.Op {
 		if a.Is("idem") {
 			o.Idem, o.IdemMilli = a.Bytes(), a.Int()
 		}
+		o.Skip = uint64(or(option(a, "skip"), 0))
 		return o
 	case "set":
 		return &op.SeqSet{Name: a.Bytes(), Value: a.Int(), Force: a.Is("force")}

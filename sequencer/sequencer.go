@@ -7,8 +7,8 @@
 //
 // Invariants:
 //
-//  1. Each value is allocated once, and consecutive values are one Step apart, unless Set moves the
-//     sequence or it cycles. A call gets a complete run of values or none.
+//  1. Each value is allocated once, and consecutive values are one Step apart, unless Set or a skip
+//     moves the sequence or it cycles. A call gets a complete run of values or none.
 //  2. Every allocated value is between the Min and Max of its time. Results are exact at the limits of int64.
 //  3. An idempotency key gets the same result until it expires or the sequence is deleted. A
 //     recreated sequence ignores the keys of its predecessor.
@@ -65,7 +65,7 @@ func Create(v mvcc.View, o *op.SeqCreate) (op.Result, error) {
 	case found:
 		return op.Result{Done: true}, nil
 	}
-	s = op.SeqState{SeqSettings: o.SeqSettings, Created: v.Now()}
+	s = newState(o.SeqSettings, v.Now(), o.Skip).SeqState
 	return op.Result{Done: true}, save(v, o.Name, &s)
 }
 

@@ -20,14 +20,16 @@ func skipped(t *testing.T, s op.SeqState, n uint64) (op.SeqState, bool) {
 	return s, exhausted
 }
 
+var skipSettings = []op.SeqSettings{
+	{Start: 3, Step: 2, Min: 0, Max: 10},
+	{Start: 3, Step: 2, Min: 0, Max: 10, Cycle: true},
+	{Start: 5, Step: -3, Min: -4, Max: 9},
+	{Start: 5, Step: -3, Min: -4, Max: 9, Cycle: true},
+	{Start: math.MaxInt64 - 3, Step: 1, Min: math.MinInt64, Max: math.MaxInt64, Cycle: true},
+}
+
 func TestSkipEqualsSingleAllocations(t *testing.T) {
-	for _, settings := range []op.SeqSettings{
-		{Start: 3, Step: 2, Min: 0, Max: 10},
-		{Start: 3, Step: 2, Min: 0, Max: 10, Cycle: true},
-		{Start: 5, Step: -3, Min: -4, Max: 9},
-		{Start: 5, Step: -3, Min: -4, Max: 9, Cycle: true},
-		{Start: math.MaxInt64 - 3, Step: 1, Min: math.MinInt64, Max: math.MaxInt64, Cycle: true},
-	} {
+	for _, settings := range skipSettings {
 		from := state{op.SeqState{SeqSettings: settings}}
 		for range 8 {
 			for want, n := from, uint64(0); n < 20; n++ {
@@ -43,6 +45,36 @@ func TestSkipEqualsSingleAllocations(t *testing.T) {
 	}
 	if got, exhausted := skipped(t, op.SeqState{SeqSettings: Options{}.Settings()}, math.MaxUint64); got.Last != math.MaxInt64 || !exhausted {
 		t.Errorf("the largest skip gives %+v, exhausted %v", got, exhausted)
+	}
+}
+
+func TestNewSequenceSkips(t *testing.T) {
+	for _, settings := range skipSettings {
+		want := state{op.SeqState{SeqSettings: settings}}
+		for n := range uint64(20) {
+			if got := newState(settings, 0, n); got != want {
+				t.Fatalf("%+v with the skip %d begins as %+v, want %+v", settings, n, got, want)
+			}
+			want.allocate(1)
+		}
+	}
+}
+
+func TestSkipAsFar(t *testing.T) {
+	for _, settings := range []op.SeqSettings{
+		{Start: 4, Step: 2, Min: 0, Max: 10},
+		{Start: 4, Step: 2, Min: 0, Max: 10, Cycle: true},
+		{Start: 3, Step: -3, Min: -4, Max: 9},
+		{Start: 3, Step: -3, Min: -4, Max: 9, Cycle: true},
+	} {
+		for used := uint64(1); used < 8; used++ {
+			for n := uint64(1); n < 20; n++ {
+				got := SkipAsFar(newState(settings, 0, used).SeqState, newState(settings, 0, n).SeqState)
+				if want := newState(settings, 0, used+n).SeqState; got != want {
+					t.Fatalf("%d values and the skip %d give %+v, want %+v", used, n, got, want)
+				}
+			}
+		}
 	}
 }
 

@@ -6,6 +6,13 @@ import "kahuna/internal/op"
 // is 2^64 - 1 wide and |MinInt64| is 2^63.
 type state struct{ op.SeqState }
 
+// newState returns the state of a new sequence whose first skip values count as allocated.
+func newState(settings op.SeqSettings, created op.Timestamp, skip uint64) state {
+	s := state{op.SeqState{SeqSettings: settings, Created: created}}
+	s.skip(skip)
+	return s
+}
+
 // allocate takes a run of count values, at least 1. If no such run exists, it returns false and
 // changes nothing.
 //

@@ -40,6 +40,8 @@ type Env struct {
 	ClockAhead func() (ahead time.Duration, wall time.Time)
 	// WatchCount is the number of watches in the watch sets of all connections.
 	WatchCount atomic.Int64
+	// SequenceSkip is the number of values that a new sequence skips. It is 0 except after a restore.
+	SequenceSkip atomic.Uint64
 }
 
 // Client is a connection as its commands see it. Only the connection's goroutine uses it.

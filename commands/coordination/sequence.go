@@ -75,7 +75,7 @@ func parseSeqCreate(p *command.Parser) command.Request {
 	if req.Step != nil && *req.Step == 0 {
 		p.Fail(errStepZero)
 	}
-	return command.One(&op.SeqCreate{Name: name, SeqSettings: req.Settings()}, command.ReplyOK)
+	return command.One(&op.SeqCreate{Name: name, SeqSettings: req.Settings(), Skip: p.SequenceSkip.Load()}, command.ReplyOK)
 }
 
 func parseSeqAlter(p *command.Parser) command.Request {
@@ -103,7 +103,7 @@ func parseSeqAlter(p *command.Parser) command.Request {
 }
 
 func parseSeqNext(p *command.Parser) command.Request {
-	o := &op.SeqNext{Name: p.Name(), Count: 1}
+	o := &op.SeqNext{Name: p.Name(), Count: 1, Skip: p.SequenceSkip.Load()}
 	count := false
 	for p.More() {
 		switch {

@@ -33,6 +33,8 @@ type SeqCreate struct {
 	write
 	Name []byte
 	SeqSettings
+	// Skip is the number of values that count as allocated in the new sequence.
+	Skip uint64 `codec:"-" since:"11"`
 }
 
 func (*SeqCreate) Kind() Kind     { return KindSeqCreate }
@@ -47,6 +49,8 @@ type SeqNext struct {
 	Count     uint32
 	Idem      []byte // optional idempotency key
 	IdemMilli int64  // how long the result is kept under Idem
+	// Skip is SeqCreate.Skip. It has no effect if the sequence exists.
+	Skip uint64 `codec:"-" since:"11"`
 }
 
 func (*SeqNext) Kind() Kind     { return KindSeqNext }

@@ -298,8 +298,9 @@ func TestHelmRejectsBadValues(t *testing.T) {
 		"extraEnv[0].name=KAHUNA_ADMIN_LISTEN_TLS": "move it to settings",
 		"serviceMonitor.enabled=true,settings.admin-listen-tls=true": "serviceMonitor.tlsConfig is required",
 		"bootstrap.job=restore": "name the backups",
-		"bootstrap.job=restore,bootstrap.args[0]=file --is-upgrade": "only for helm install",
-		"bootstrap.job=recover,bootstrap.claims[0]=data-kahuna-1":   "set another persistence.name",
+		"bootstrap.job=restore,bootstrap.args[0]=file --is-upgrade":                                   "only for helm install",
+		"bootstrap.job=restore,bootstrap.args[0]=file":                                                "lacks --sequence-skip",
+		"bootstrap.job=recover,bootstrap.claims[0]=data-kahuna-1,bootstrap.args[0]=--sequence-skip=0": "set another persistence.name",
 	} {
 		if out, err := r.sh.Try("set -f; " + install + "--set " + values); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, printed %.500q, want %q", values, err, out, want)

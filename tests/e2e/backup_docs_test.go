@@ -59,6 +59,7 @@ func fillAllKinds(t *testing.T, c *wire.Conn) (check func(*wire.Conn)) {
 		expect(t, c, `+"OK"`, "AUTH", "app", "secret-of-app")
 		expect(t, c, `[$"1" $"2"]`, "MGET", "{a}x", "{b}x")
 		expect(t, c, "1000002", "SEQNEXT", "orders")
+		expect(t, c, "1000001", "SEQNEXT", "not in the backup")
 		expect(t, c, token.String(), "LOCK", "held", "me", "600000")
 		if next := do(t, c, "LOCK", "other", "me", "1000"); next.Int <= token.Int {
 			t.Errorf("token %s follows %s", next, token)
@@ -101,16 +102,15 @@ func TestDocumentedBackupAndRestore(t *testing.T) {
 	sh.Run(backup[0])
 	sh.Run("kahuna backup - | kahuna backup verify -")
 	for script, want := range map[string]string{
-		"kahuna backup sunday.kahuna":                                             "already exists",
-		"kahuna backup new --since 12":                                            "base backup 12 does not exist",
-		"kahuna backup new --since soon":                                          "not a backup ID",
-		"kahuna backup none/new":                                                  "cannot create none/new",
-		"kahuna backup verify monday.kahuna":                                      "list that backup's file first",
-		"head -c -1 sunday.kahuna | kahuna backup verify -":                       "truncated",
-		"kahuna restore sunday.kahuna monday.kahuna --data-dir new --to-time -1h": "before the full backup",
-		"kahuna restore sunday.kahuna --data-dir new --sequence-skip -1":          "not a number of values",
-		"kahuna restore sunday.kahuna --data-dir new":                             "Pass --sequence-skip N",
-		"cat sunday.kahuna | kahuna restore - --data-dir new":                     "Pass --sequence-skip N",
+		"kahuna backup sunday.kahuna":                       "already exists",
+		"kahuna backup new --since 12":                      "base backup 12 does not exist",
+		"kahuna backup new --since soon":                    "not a backup ID",
+		"kahuna backup none/new":                            "cannot create none/new",
+		"kahuna backup verify monday.kahuna":                "list that backup's file first",
+		"head -c -1 sunday.kahuna | kahuna backup verify -": "truncated",
+		"kahuna restore sunday.kahuna monday.kahuna --data-dir new --to-time -1h --sequence-skip 0": "before the full backup",
+		"kahuna restore sunday.kahuna --data-dir new --sequence-skip -1":                            "not a number of values",
+		"kahuna restore sunday.kahuna --data-dir new":                                               "Pass --sequence-skip N",
 	} {
 		if out, err := sh.Try(script); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %q; want a failure with %q", script, err, out, want)
@@ -181,9 +181,9 @@ func TestDocumentedRecovery(t *testing.T) {
 	}
 	before := fingerprint(t, mnt)
 	for script, want := range map[string]string{
-		"kahuna recover /mnt/node1 --data-dir /mnt/node1/new": "must not change",
-		"kahuna recover /mnt --data-dir new":                  "not a data directory",
-		"kahuna recover /mnt/node1 /mnt/node2 --data-dir new": "Pass --sequence-skip N",
+		"kahuna recover /mnt/node1 --data-dir /mnt/node1/new --sequence-skip 0": "must not change",
+		"kahuna recover /mnt --data-dir new --sequence-skip 0":                  "not a data directory",
+		"kahuna recover /mnt/node1 /mnt/node2 --data-dir new":                   "Pass --sequence-skip N",
 	} {
 		if out, err := sh.Try(script); err == nil || !strings.Contains(out, want) {
 			t.Errorf("%s: %v, %q; want a failure with %q", script, err, out, want)
@@ -235,8 +235,8 @@ func TestBackupRates(t *testing.T) {
 	measure("backup", s.PID(), "backup", file, "--addr", s.Listen)
 	s.Kill()
 	measure("verify", 0, "backup", "verify", file)
-	measure("restore", 0, append([]string{"restore", file, "--data-dir", restored}, memory...)...)
-	measure("recover", 0, append([]string{"recover", dir, "--data-dir", restored + "2"}, memory...)...)
+	measure("restore", 0, append([]string{"restore", file, "--data-dir", restored, "--sequence-skip", "0"}, memory...)...)
+	measure("recover", 0, append([]string{"recover", dir, "--data-dir", restored + "2", "--sequence-skip", "0"}, memory...)...)
 	expect(t, connect(t, start(t, framework.ServerConfig{Dir: restored}).Listen), strconv.Itoa(count), "DBSIZE")
 }
 

@@ -35,9 +35,9 @@ func TestBackupAndRestore(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{second}, 1, "list that backup's file first"},
-		{[]string{filepath.Join(dir, "none")}, 1, "no such file"},
-		{nil, 64, "missing backup file"},
+		{[]string{second, "--sequence-skip", "0"}, 1, "list that backup's file first"},
+		{[]string{filepath.Join(dir, "none"), "--sequence-skip", "0"}, 1, "no such file"},
+		{[]string{"--sequence-skip", "0"}, 64, "missing backup file"},
 		{[]string{first, second}, 64, "Pass --sequence-skip N"},
 	} {
 		if code, _, says := command(t, append([]string{"restore", "--data-dir", fresh}, bad.args...)...); code != bad.code || !strings.Contains(says, bad.says) {
@@ -64,10 +64,10 @@ func TestBackupAndRestore(t *testing.T) {
 	if after, err := os.Stat(there); err != nil || !os.SameFile(before, after) {
 		t.Errorf("the directory was replaced by another one: %v", err)
 	}
-	if code, _, says := command(t, "restore", first, "--data-dir", there); code != 78 || !strings.Contains(says, "not empty") {
+	if code, _, says := command(t, "restore", first, "--sequence-skip", "0", "--data-dir", there); code != 78 || !strings.Contains(says, "not empty") {
 		t.Errorf("over what was restored there: exit code %d, %q", code, says)
 	}
-	if code, _, says := command(t, "restore", first, "--data-dir", fresh); code != 78 || !strings.Contains(says, "not empty") {
+	if code, _, says := command(t, "restore", first, "--sequence-skip", "0", "--data-dir", fresh); code != 78 || !strings.Contains(says, "not empty") {
 		t.Errorf("over what is there: exit code %d, %q", code, says)
 	}
 

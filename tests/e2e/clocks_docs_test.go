@@ -33,7 +33,7 @@ func startAhead(t *testing.T, sh *docrun.Shell) *framework.Server {
 	if err := os.WriteFile(filepath.Join(sh.Dir, "empty.kahuna"), e.Take(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := sh.Run("kahuna restore empty.kahuna --data-dir ahead"); !strings.Contains(out, "--reset-clock returns to it") {
+	if out := sh.Run("kahuna restore empty.kahuna --data-dir ahead --sequence-skip 0"); !strings.Contains(out, "--reset-clock returns to it") {
 		t.Errorf("a restore that keeps the offset printed %q", out)
 	}
 	return start(t, framework.ServerConfig{Dir: filepath.Join(sh.Dir, "ahead")})

@@ -239,7 +239,7 @@ func (r *diskRun) backUp() bool {
 // must succeed.
 func (r *diskRun) restore(i *faultInjector) {
 	i.setStage("restore")
-	args := []string{"restore", r.path("backups"), "--data-dir", r.path("restored")}
+	args := []string{"restore", r.path("backups"), "--data-dir", r.path("restored"), "--sequence-skip", "0"}
 	injectedBefore := i.injected()
 	out, err := i.run(r.t, args...)
 	if err != nil && !injectedBefore && i.injected() {

@@ -93,7 +93,7 @@ func TestLockHistoryEndedByAfterRestore(t *testing.T) {
 	id := run("backup", full, "--addr", s.Listen)
 	doLines(t, c, "LOCKBREAK freed; LOCKBREAK held early")
 	run("backup", incremental, "--since", id, "--addr", s.Listen)
-	run("restore", full, incremental, "--data-dir", restored)
+	run("restore", full, incremental, "--data-dir", restored, "--sequence-skip", "0")
 
 	c = connect(t, start(t, framework.ServerConfig{Dir: restored}).Listen)
 	doLines(t, c, "UNLOCK held late; LEASE REVOKE "+lease)

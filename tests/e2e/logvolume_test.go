@@ -114,29 +114,29 @@ func TestLogVolumeProcedures(t *testing.T) {
 	counts("2")
 	sh.Run("umount DATA/log")
 	refuses("the Raft log is missing")
-	if out, err := sh.Try("kahuna recover DATA --data-dir store-only"); err == nil || !strings.Contains(out, "mount the log volume") {
+	if out, err := sh.Try("kahuna recover DATA --data-dir store-only --sequence-skip 0"); err == nil || !strings.Contains(out, "mount the log volume") {
 		t.Errorf("recover accepts a log volume that is not mounted: %s", out)
 	}
-	if out := sh.Run("kahuna recover DATA --data-dir store-only --allow-missing-ranges"); !strings.Contains(out, "has no log") {
+	if out := sh.Run("kahuna recover DATA --data-dir store-only --sequence-skip 0 --allow-missing-ranges"); !strings.Contains(out, "has no log") {
 		t.Errorf("recover does not report the missing log: %s", out)
 	}
-	if out, err := sh.Try("rmdir DATA/log; kahuna recover DATA --data-dir wrong"); err == nil || !strings.Contains(out, "provide an empty directory") {
+	if out, err := sh.Try("rmdir DATA/log; kahuna recover DATA --data-dir wrong --sequence-skip 0"); err == nil || !strings.Contains(out, "provide an empty directory") {
 		t.Errorf("recover without a log directory gives no advice: %s", out)
 	}
 	sh.Run("cp -a outdated DATA/log")
 	refuses("is an outdated copy")
-	if out, err := sh.Try("kahuna recover DATA --data-dir wrong"); err == nil {
+	if out, err := sh.Try("kahuna recover DATA --data-dir wrong --sequence-skip 0"); err == nil {
 		t.Errorf("recover accepts an outdated log: %s", out)
 	}
 
 	sh.Run("mount DATA/log; cp -a DATA survivor; rm -r DATA/{node.json,store,groups,LOCK}")
 	refuses("holds a log, but")
-	if out, _ := sh.Try("kahuna restore last.kahuna --data-dir DATA"); !strings.Contains(out, "is not empty") {
+	if out, _ := sh.Try("kahuna restore last.kahuna --data-dir DATA --sequence-skip 0"); !strings.Contains(out, "is not empty") {
 		t.Errorf("restore accepts a used log volume: %s", out)
 	}
-	sh.Run(empty + "kahuna restore last.kahuna --data-dir DATA")
+	sh.Run(empty + "kahuna restore last.kahuna --data-dir DATA --sequence-skip 0")
 	counts("3")
-	sh.Run(empty + "kahuna recover survivor --data-dir DATA")
+	sh.Run(empty + "kahuna recover survivor --data-dir DATA --sequence-skip 0")
 	counts("3")
 	sh.Run(empty)
 	counts("1")

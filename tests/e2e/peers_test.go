@@ -121,18 +121,17 @@ func TestEmptiedFirstNodeStops(t *testing.T) {
 	rows := []struct {
 		name, password string
 		args           []string
-		creates        bool
 	}{
-		{"open", "", nil, true},
-		{"password", "p", []string{"--requirepass", "p"}, true},
-		{"secret", "", secretFlags(t), false},
+		{"open", "", nil},
+		{"password", "p", []string{"--requirepass", "p"}},
+		{"secret", "", secretFlags(t)},
 	}
 	for _, c := range longtest.Pick(rows[1:2], rows) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			first, second, third := threeHosts(t, c.password, c.args...)
-			if waited := strings.Contains(first.Log(), "before creating one"); waited == c.creates {
-				t.Errorf("the first node has waited for a claim: %v", waited)
+			if !strings.Contains(first.Log(), "before creating one") {
+				t.Error("the first node has not waited for a claim")
 			}
 			volume := first.dir
 			first.dir = t.TempDir()
@@ -145,7 +144,7 @@ func TestEmptiedFirstNodeStops(t *testing.T) {
 			for _, h := range []*host{second, third} {
 				_ = h.Signal(syscall.SIGCONT)
 			}
-			if c.creates || created { // On a busy machine, a claim can come after the wait.
+			if created { // On a busy machine, a claim can come after the wait.
 				first.dir = volume
 			}
 			for range 2 {
@@ -170,7 +169,7 @@ func TestClaimsThatStopNothing(t *testing.T) {
 	first.expectPasswords("p", "q")
 
 	first.dir = filepath.Join(t.TempDir(), "restored")
-	if code, _, stderr := command(t, "restore", file, "--data-dir", first.dir); code != 0 {
+	if code, _, stderr := command(t, "restore", file, "--data-dir", first.dir, "--sequence-skip", "0"); code != 0 {
 		t.Fatal(stderr)
 	}
 	first.start().awaitLog("different clusters")
@@ -190,6 +189,37 @@ func TestClaimedNodeCanKeepItsCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.start()
+}
+
+// Nodes that have each run alone get the same join list.
+func TestLoneNodeStopsForAnotherCluster(t *testing.T) {
+	t.Parallel()
+	rows := []struct {
+		name, password string
+		args           []string
+	}{
+		{"password", "p", []string{"--requirepass", "p"}},
+		{"open", "", nil},
+		{"secret", "", secretFlags(t)},
+	}
+	for _, c := range longtest.Pick(rows[:1], rows) {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newHost(t, c.args...).start(), newHost(t, c.args...).start()
+			a.ask(c.password, "SET", "k", "of a")
+			b.Kill()
+			join := []string{"--join", a.peer + "," + b.peer, "--bootstrap-expect", "2"}
+			a.start(join...)
+			b.spawn(join...).expectExit("remove the contents of the data directory " + b.dir)
+			if strings.Contains(b.Log(), `"ready"`) {
+				t.Errorf("the second node has served:\n%s", b.Log())
+			}
+			b.dir = t.TempDir()
+			if r := b.start(join...).ask(c.password, "GET", "k"); r.Text != "of a" {
+				t.Errorf("with an empty directory, the second node returned %s", r)
+			}
+		})
+	}
 }
 
 func TestPeersProveThePassword(t *testing.T) {
@@ -249,6 +279,24 @@ func TestConfiguredPasswordBesideAStoredUser(t *testing.T) {
 	}
 }
 
+func TestRestoredAndRecoveredNodesNeedAPassword(t *testing.T) {
+	longtest.SkipIfQuick(t)
+	t.Parallel()
+	h, file := newHost(t).start("--requirepass", "p"), filepath.Join(t.TempDir(), "backup")
+	h.ask("p", "SET", "k", "v")
+	h.ask("p", "BACKUP", "TO", file)
+	h.Kill()
+	for subcommand, source := range map[string]string{"restore": file, "recover": h.dir} {
+		h.dir = filepath.Join(t.TempDir(), "new")
+		code, out, stderr := command(t, subcommand, source, "--data-dir", h.dir, "--sequence-skip", "0")
+		if code != 0 || !strings.Contains(out, "--requirepass-file") {
+			t.Fatalf("%s: exit code %d, %q, %q", subcommand, code, out, stderr)
+		}
+		h.spawn().awaitLog("clients are refused there")
+		h.start("--requirepass", "p").expectPasswords("p", "q")
+	}
+}
+
 func TestRestoreKeepsTheStoredPassword(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	t.Parallel()
@@ -256,7 +304,7 @@ func TestRestoreKeepsTheStoredPassword(t *testing.T) {
 	h.ask("first", "CONFIG", "SET", "requirepass", "second")
 	h.ask("second", "BACKUP", "TO", file)
 	h.dir = filepath.Join(t.TempDir(), "restored")
-	if code, _, stderr := command(t, "restore", file, "--data-dir", h.dir); code != 0 {
+	if code, _, stderr := command(t, "restore", file, "--data-dir", h.dir, "--sequence-skip", "0"); code != 0 {
 		t.Fatal(stderr)
 	}
 	h.spawn("--requirepass", "other").expectExit("a joining or restored node")

@@ -137,7 +137,7 @@ rollout:
 # A Job that fills the first claim of a new release. No node runs while it is set.
 bootstrap:
   job: "" # restore or recover
-  args: [] # for kahuna restore or kahuna recover
+  args: [] # for kahuna restore or kahuna recover, which need --sequence-skip=N
   claims: [] # mounted read-only at /claims/NAME; recover reads them all
 
 clusterDomain: cluster.local

@@ -32,7 +32,7 @@ func serviceDir(t *testing.T) string {
 func TestRootCreatesFilesForTheDirectorysOwner(t *testing.T) {
 	restored, recovered := serviceDir(t), serviceDir(t)
 	for _, args := range [][]string{{"restore", emptyBackup(t), "--data-dir", restored}, {"recover", restored, "--data-dir", recovered}} {
-		if code, _, log := command(nil, args...); code != 0 || strings.Contains(log, "chown") {
+		if code, _, log := command(nil, append(args, "--sequence-skip", "0")...); code != 0 || strings.Contains(log, "chown") {
 			t.Fatalf("%q: exit %d, logged %q", args, code, log)
 		}
 		err := filepath.Walk(args[3], func(path string, info fs.FileInfo, err error) error {
@@ -49,7 +49,7 @@ func TestRootCreatesFilesForTheDirectorysOwner(t *testing.T) {
 		}
 	}
 	dir := t.TempDir() + "/new"
-	if code, _, log := command(nil, "restore", emptyBackup(t), "--data-dir", dir); code != 0 || !strings.Contains(log, "chown -R USER: "+dir) {
+	if code, _, log := command(nil, "restore", emptyBackup(t), "--data-dir", dir, "--sequence-skip", "0"); code != 0 || !strings.Contains(log, "chown -R USER: "+dir) {
 		t.Errorf("into a new directory: exit %d, logged %q", code, log)
 	}
 }

@@ -63,13 +63,13 @@ func sourceFlags() []cli.Flag {
 // newClusterFlags returns the flags of the commands that create a data directory.
 func newClusterFlags() []cli.Flag {
 	return append(settingFlags("config", "data-dir", "node-name", "partitions", "replication-factor", "memory-bytes-max"),
-		&cli.StringFlag{Name: "sequence-skip", DefaultText: "required if there are sequences",
-			Usage: "advance every sequence by `N` values, so that it does not repeat those that the old cluster issued last"},
+		&cli.StringFlag{Name: "sequence-skip", DefaultText: "required",
+			Usage: "advance every sequence, also one that is created later, by `N` values, so that it does not repeat those that the old cluster issued last"},
 		&cli.BoolFlag{Name: "reset-clock", Usage: "start cluster time at this machine's clock, even if the old cluster was ahead of it; timestamps and fencing tokens then fall"})
 }
 
 func restoreCommand() *cli.Command {
-	command := clientCommand("restore", "FILE [FILE...] [options]", "create a data directory from backups", append(newClusterFlags(), sourceFlags()...), restore)
+	command := clientCommand("restore", "FILE [FILE...] --sequence-skip N [options]", "create a data directory from backups", append(newClusterFlags(), sourceFlags()...), restore)
 	command.Description = restoreDescription
 	return command
 }
@@ -81,9 +81,11 @@ func verifyCommand() *cli.Command {
 }
 
 func recoverCommand() *cli.Command {
-	flags := append(newClusterFlags(), &cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty, or if a replica has lost records or its log"},
-		&cli.BoolFlag{Name: "whole-transactions", Usage: "drop all writes after the end of a range that the report calls UNVERIFIED"})
-	command := clientCommand("recover", "DIR [DIR...] [options]", "create a data directory from the survivors of a lost majority", flags, recoverDirectories)
+	flags := append(newClusterFlags(),
+		&cli.BoolFlag{Name: "allow-missing-ranges", Usage: "continue if a range of keys has no surviving replica, and leave it empty, " +
+			"or if a replica has lost records or its log, or may lack its part of a transaction"},
+		&cli.BoolFlag{Name: "whole-transactions", Usage: "if a range may lack its part of a transaction, drop all writes after that range's last one"})
+	command := clientCommand("recover", "DIR [DIR...] --sequence-skip N [options]", "create a data directory from the survivors of a lost majority", flags, recoverDirectories)
 	command.Description = recoverDescription
 	return command
 }
@@ -218,12 +220,14 @@ func verifyFile(ctx context.Context, out io.Writer, name string, in *archive.Rea
 
 // loadOptions returns the options that restore and recover share.
 func loadOptions(c *invocation, doing string) (o backup.LoadOptions, err error) {
-	if c.IsSet("sequence-skip") {
-		if o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64); err != nil {
-			return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
-		}
+	if !c.IsSet("sequence-skip") {
+		return o, usage(errors.New("missing --sequence-skip, without which sequences would repeat the last numbers of the old cluster. " +
+			"Pass --sequence-skip N, where N exceeds how many numbers any sequence, even a new one, has issued in the lost writes, or 0 if none has issued any"))
 	}
-	o.RefuseSequences, o.ResetClock = !c.IsSet("sequence-skip"), c.Bool("reset-clock")
+	if o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64); err != nil {
+		return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
+	}
+	o.ResetClock = c.Bool("reset-clock")
 	due := everySecond()
 	o.Progress = func(at backup.Progress) {
 		switch {
@@ -251,7 +255,7 @@ func restore(c *invocation) error {
 		load.At = at
 		done, err := daemon.Restore(ctx, *cfg, chain, load, log)
 		if err != nil {
-			return explainSequences(err)
+			return err
 		}
 		passToOwner(c, cfg.DataDir)
 		last := chain.Last()
@@ -262,6 +266,10 @@ func restore(c *invocation) error {
 		if done.Reset {
 			c.warn("a sequence was deleted or moved back after that time, so the backups may lack the last numbers that it issued before; " +
 				"check the sequences with SEQSCAN, and advance them with SEQSET before clients connect")
+		}
+		if done.Open && last.ClusterVersion < op.V11 {
+			c.warn("a backup of cluster version %s may not record that the nodes had requirepass; if they had, start the new node with it, "+
+				"or every local user can read and change the data", last.ClusterVersion)
 		}
 		c.warn("locks that the old cluster granted after %s are free again, although their holders may still be working. "+
 			"Stop the old cluster and its clients, and wait for the longest lease before clients connect", archive.FormatTime(cmp.Or(at, last.ID)))
@@ -281,24 +289,19 @@ func recoverDirectories(c *invocation) error {
 	return offline(c, func(ctx context.Context, cfg *config.Config, log daemon.Logger) error {
 		o := recovery.Options{Dirs: dirs, AllowMissing: c.Bool("allow-missing-ranges"), WholeTransactions: c.Bool("whole-transactions")}
 		done, report, err := daemon.Recover(ctx, *cfg, o, load, log)
-		if errors.Is(err, recovery.ErrMissing) {
+		switch {
+		case errors.Is(err, recovery.ErrMissing):
 			return fmt.Errorf("%w; add a directory that has it, or pass --allow-missing-ranges to continue without its data", err)
-		} else if err != nil {
-			return explainSequences(err)
+		case errors.Is(err, recovery.ErrUnverified):
+			return fmt.Errorf("%w; add a directory with another replica of it, pass --whole-transactions to drop all writes after that time, "+
+				"or pass --allow-missing-ranges to keep them at that risk", err)
+		case err != nil:
+			return err
 		}
 		passToOwner(c, cfg.DataDir)
 		fmt.Fprintln(c.out, escaper(text.Escape).join(report.Lines, "\n"))
 		return printNewCluster(c, cfg, done)
 	})
-}
-
-// explainSequences adds the remedy to backup.ErrSequences, and returns other errors unchanged.
-func explainSequences(err error) error {
-	if !errors.Is(err, backup.ErrSequences) {
-		return err
-	}
-	return usage(fmt.Errorf("%w, which would repeat the last numbers of the old cluster; nothing was changed. Pass --sequence-skip N, "+
-		"where N exceeds how many numbers any sequence has issued since, or 0 if none has issued any", err))
 }
 
 // printNewCluster prints the content of a new data directory.
@@ -317,9 +320,17 @@ func printNewCluster(c *invocation, cfg *config.Config, done daemon.Restored) er
 	for _, name := range slices.Sorted(maps.Keys(done.Unapplied)) {
 		fmt.Fprintf(c.log, "the old cluster had %s = %q; if that suits the new nodes, set it again with CONFIG SET\n", text.Escape(name), done.Unapplied[name])
 	}
+	if done.SequenceSkip > 0 {
+		fmt.Fprintln(c.log, daemon.DescribeSequenceSkip(done.SequenceSkip))
+	}
+	if done.NeedsPassword {
+		fmt.Fprintln(c.log, "the old cluster had a password, so the new node serves clients only with requirepass or requirepass-file")
+	}
 	dir, start := filepath.Clean(cfg.DataDir), "kahuna server"
 	if cfg.File != "" { // It has the passwords and the settings for joining other nodes.
 		start += " --config " + text.ShellWord(cfg.File)
+	} else if done.NeedsPassword {
+		start += " --requirepass-file FILE"
 	}
 	_, err := fmt.Fprintf(c.out, "%d keys, %d sequences and %d locks are in %s. Start it with: %s --data-dir %s\n",
 		done.Keys, done.Sequences, done.Locks, text.Escape(dir), start, text.ShellWord(dir))

@@ -29,7 +29,7 @@ func emptyBackup(t *testing.T) string {
 func TestKeyRejectsAnUnencryptedBackup(t *testing.T) {
 	path := emptyBackup(t)
 	env := []string{"KAHUNA_BACKUP_ENCRYPTION_KEY=" + strings.Repeat("0123456789abcdef", 4)}
-	for _, args := range [][]string{{"backup", "verify", path}, {"restore", path, "--data-dir", t.TempDir()}} {
+	for _, args := range [][]string{{"backup", "verify", path}, {"restore", path, "--data-dir", t.TempDir(), "--sequence-skip", "0"}} {
 		if code, _, log := command(env, args...); code == 0 || !strings.Contains(log, "--allow-unencrypted") {
 			t.Errorf("%q: exit %d, %s", args, code, log)
 		}
@@ -39,6 +39,14 @@ func TestKeyRejectsAnUnencryptedBackup(t *testing.T) {
 	}
 	if code, _, log := command(append(env, "KAHUNA_ALLOW_UNENCRYPTED=1"), "backup", "verify", path); code != 0 || !strings.Contains(log, "is not encrypted") {
 		t.Errorf("with the variable: exit %d, %s", code, log)
+	}
+}
+
+func TestSequenceSkipIsRequired(t *testing.T) {
+	for subcommand, source := range map[string]string{"restore": emptyBackup(t), "recover": t.TempDir()} {
+		if code, _, log := command(nil, subcommand, source, "--data-dir", t.TempDir()); code != exit.Usage || !strings.Contains(log, "Pass --sequence-skip N") {
+			t.Errorf("%s: exit %d, %s", subcommand, code, log)
+		}
 	}
 }
 
@@ -53,9 +61,12 @@ func TestRestoreNeedsNoFilesOfTheLostNode(t *testing.T) {
 	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	code, out, log := command(nil, "restore", emptyBackup(t), "--config", file, "--data-dir", dir+"/restored")
+	code, out, log := command(nil, "restore", emptyBackup(t), "--config", file, "--data-dir", dir+"/restored", "--sequence-skip", "0")
 	if want := fmt.Sprintf("kahuna server --config '%s' --data-dir %s/restored\n", file, dir); code != 0 || !strings.HasSuffix(out, want) {
 		t.Errorf("exit %d, printed %q, logged %q; want %q", code, out, log, want)
+	}
+	if !strings.Contains(log, "may not record that the nodes had requirepass") {
+		t.Errorf("for a backup of an old release, the log has %q", log)
 	}
 	if _, err := os.Stat(dir + "/restored/cluster-secret"); err == nil {
 		t.Error("the temporary secret is left in the data directory")

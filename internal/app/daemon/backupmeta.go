@@ -20,6 +20,10 @@ import (
 // stores them in entries that also describe its nodes and its history, which a restore must not copy.
 const backupSettingsKey = "backup-settings"
 
+// passwordRequired is the entry of a backup whose cluster has requirepass in its nodes' settings. The backup lacks
+// that password, but the restored node then serves no client without one.
+var passwordRequired = archive.MetaEntry{Key: settings.RecordKey, Value: settings.ProtectedRecord()}
+
 // backupMeta selects what backups and recovery carry from the meta store: the users and the settings.
 func backupMeta(list func(prefix string) ([]archive.MetaEntry, error)) (entries []archive.MetaEntry, _ error) {
 	for _, prefix := range []string{auth.KeyPrefix, auth.LimitsPrefix, auth.ReplacedPrefix} {
@@ -39,53 +43,52 @@ func backupMeta(list func(prefix string) ([]archive.MetaEntry, error)) (entries 
 			stored[key] = some[i].Value
 		}
 	}
-	values, err := storedSettings(stored)
+	values, protected, err := settings.StoredValues(stored[settings.RecordKey])
 	if err != nil {
+		return nil, err
+	}
+	if protected {
+		entries = append(entries, passwordRequired)
+	}
+	if err := addStoredSettings(values, stored); err != nil {
 		return nil, err
 	}
 	value, err := json.Marshal(values)
 	return append(entries, archive.MetaEntry{Key: backupSettingsKey, Value: value}), err
 }
 
-// storedSettings returns the values of CONFIG SET that are in entries of the meta store.
-func storedSettings(stored map[string][]byte) (settings.Values, error) {
-	values, err := settings.StoredValues(stored[settings.RecordKey])
-	if err != nil {
-		return nil, err
-	}
+// addStoredSettings adds the values of CONFIG SET that are in the entries of other subsystems.
+func addStoredSettings(values settings.Values, stored map[string][]byte) error {
 	retention, err := gc.StoredRetention(stored[gc.HistoryKey])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if retention > 0 {
 		values[retentionSetting] = milliseconds(retention)
 	}
 	if stored[meta.StateKey] == nil {
-		return values, nil
+		return nil
 	}
 	state, err := placement.Decode(stored[meta.StateKey])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	values[replicationSetting] = strconv.Itoa(state.Replication)
 	values[leaderZonesSetting] = strings.Join(state.LeaderZones, ",")
-	return values, nil
+	return nil
 }
 
-// restoreSettings applies the settings of a backup that has been loaded. The settings of placement suit the machines of
-// the old cluster, so it returns those that differ instead.
-func (k *kahunaNode) restoreSettings(ctx context.Context) (unapplied map[string]string, _ error) {
-	entry, found, err := k.node.Meta().Get(ctx, backupSettingsKey)
-	if err != nil || !found { // Backups before release 1.5.0 have no settings.
+// restoreSettings applies the settings of a backup that has been loaded with a sequence skip. The settings of
+// placement suit the machines of the old cluster, so it returns those that differ instead.
+func (k *kahunaNode) restoreSettings(ctx context.Context, skip uint64) (unapplied map[string]string, _ error) {
+	values, err := k.takeBackupSettings(ctx)
+	if err != nil {
 		return nil, err
 	}
-	var values settings.Values
-	if err := json.Unmarshal(entry.Value, &values); err != nil {
-		return nil, fmt.Errorf("cannot decode the settings in the backup: %w", err)
-	}
+	values[sequenceSkipSetting] = addSequenceSkip(values[sequenceSkipSetting], skip)
 	unapplied = map[string]string{}
 	for name, value := range values {
-		if name == eventsSetting || name == retentionSetting {
+		if name == eventsSetting || name == retentionSetting || name == sequenceSkipSetting {
 			if err := k.settings.Set(ctx, name, value); err != nil {
 				return nil, fmt.Errorf("cannot restore %s = %q: %w", name, value, err)
 			}
@@ -93,5 +96,18 @@ func (k *kahunaNode) restoreSettings(ctx context.Context) (unapplied map[string]
 			unapplied[name] = value
 		}
 	}
-	return unapplied, k.node.Meta().Delete(ctx, entry.Key, entry.Version)
+	return unapplied, nil
+}
+
+// takeBackupSettings removes the entry backupSettingsKey from the meta store, and returns its values.
+func (k *kahunaNode) takeBackupSettings(ctx context.Context) (settings.Values, error) {
+	values := settings.Values{}
+	entry, found, err := k.node.Meta().Get(ctx, backupSettingsKey)
+	if err != nil || !found { // Backups before release 1.5.0 have no settings.
+		return values, err
+	}
+	if err := json.Unmarshal(entry.Value, &values); err != nil {
+		return nil, fmt.Errorf("cannot decode the settings in the backup: %w", err)
+	}
+	return values, k.node.Meta().Delete(ctx, entry.Key, entry.Version)
 }

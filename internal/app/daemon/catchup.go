@@ -62,17 +62,17 @@ func (k *kahunaNode) mayAdmit() bool {
 }
 
 // startCatchUp catches up in the background. It then disconnects the clients that were admitted under
-// outdated users, and the subscribers that have missed events because of an outdated setting.
+// outdated users or without the sequence skip, and the subscribers that have missed events because of an outdated setting.
 func (k *kahunaNode) startCatchUp(h *commands.Handler) {
 	k.catchUp.waitEnd, k.catchUp.done = time.Now().Add(catchUpWaitMax), make(chan struct{})
 	users, _ := k.node.Meta().Local(auth.KeyPrefix) // An error counts as a change.
-	events := k.settings.Get(eventsSetting)
+	events, skip := k.settings.Get(eventsSetting), h.SequenceSkip.Load()
 	k.background(func(ctx context.Context) {
 		if !k.awaitCatchUp(ctx) {
 			return
 		}
 		current, _ := k.node.Meta().Local(auth.KeyPrefix)
-		h.ConfirmUsers(!reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil)
+		h.ConfirmUsers(!reflect.DeepEqual(users, current) || h.Auth().CheckPassword() != nil || h.SequenceSkip.Load() > skip)
 		if k.catchUp.led.Load() && k.settings.Get(eventsSetting) != events {
 			h.LoseEvents()
 		}

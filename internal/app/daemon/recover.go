@@ -33,6 +33,7 @@ func Recover(ctx context.Context, cfg config.Config, o recovery.Options, load ba
 	}
 	err = createDataDir(ctx, cfg, func(cfg *config.Config) (err error) {
 		o.Scratch, o.Meta = filepath.Join(cfg.DataDir, "survivors"), backupMeta
+		o.MetaIfLost = []archive.MetaEntry{passwordRequired} // The lost meta group may have required one.
 		o.BoundAhead = cfg.TSO.BoundAhead
 		path := filepath.Join(cfg.DataDir, "salvaged.kahuna")
 		err = target.WriteFile(path, "recover", func(w io.Writer) (err error) {

@@ -26,6 +26,12 @@ type Restored struct {
 	backup.Restored
 	// Unapplied has the settings of the old cluster that the new one lacks, by name.
 	Unapplied map[string]string
+	// SequenceSkip is the number of values that each new sequence skips.
+	SequenceSkip uint64
+	// NeedsPassword means that the node serves clients only with requirepass.
+	NeedsPassword bool
+	// Open means that the default user needs no password.
+	Open bool
 }
 
 // Restore creates the data directory cfg.DataDir from a chain of backups.
@@ -173,12 +179,26 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 			return done, errInterrupted
 		}
 	}
-	done.Restored, err = backup.Load(ctx, n.node, chain, o)
-	if err != nil {
+	return n.load(ctx, chain, o)
+}
+
+// load fills a new node with the data, the users and the settings of the backups.
+func (k *kahunaNode) load(ctx context.Context, chain archive.Chain, o backup.LoadOptions) (done Restored, err error) {
+	if done.Restored, err = backup.Load(ctx, k.node, chain, o); err != nil {
 		return done, err
 	}
-	done.Unapplied, err = n.restoreSettings(ctx)
-	return done, err
+	if done.Unapplied, err = k.restoreSettings(ctx, o.SequenceSkip); err != nil {
+		return done, err
+	}
+	if err := k.settings.CatchUp(ctx); err != nil {
+		return done, err
+	}
+	h := k.handler.Load()
+	done.SequenceSkip = h.SequenceSkip.Load()
+	done.NeedsPassword = h.Auth().CheckPassword() != nil
+	done.Open = h.Auth().Users.Default().User().Open()
+	// The peer port of a starting node listens before the node knows its users.
+	return done, k.node.Identity().SetProtected(!done.Open)
 }
 
 var errInterrupted = errors.New("interrupted; the temporary files were removed")

@@ -94,6 +94,7 @@ func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
 		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},
 		{Name: leaderZonesSetting, Local: true, Storage: k.leaderZonesStorage()},
+		sequenceSkip(h),
 	}
 	for _, s := range config.Settings() {
 		stored := slices.ContainsFunc(all, func(other settings.Setting) bool { return other.Name == s.Key })
@@ -184,7 +185,7 @@ func (k *kahunaNode) sharedTunables() []commands.Tunable {
 		}
 		return nil, ""
 	}
-	return []commands.Tunable{retention, leaderZones, shared(replicationSetting, 1, placement.MaxReplicas)}
+	return []commands.Tunable{retention, leaderZones, shared(replicationSetting, 1, placement.MaxReplicas), k.sequenceSkipTunable()}
 }
 
 // startSettings applies the cluster's settings and keeps following them.
@@ -216,6 +217,9 @@ func (k *kahunaNode) findings() (problems, warnings []string) {
 	user := k.handler.Load().Auth().Users.Default().User()
 	if k.cfg.TLSAuthClientsUser != config.TLSUserOff && user.Open() && user.Unrestricted() {
 		warnings = append(warnings, "certificates select users, but any client can become the default user, which has all rights and no password; set requirepass")
+	}
+	if skip := k.handler.Load().SequenceSkip.Load(); skip > 0 {
+		warnings = append(warnings, DescribeSequenceSkip(skip))
 	}
 	for _, d := range k.settings.Differences() {
 		if d.Severe {

@@ -126,7 +126,7 @@ func (s *simulated) close() {
 }
 
 // restore stops all nodes, starts the unused node i as a new cluster, and loads a chain of backup files into it.
-func (s *simulated) restore(i int, files []string, o backup.LoadOptions) {
+func (s *simulated) restore(i int, files []string, o backup.LoadOptions) Restored {
 	for k := range s.servers {
 		if s.servers[k] != nil {
 			s.stop(k)
@@ -144,9 +144,11 @@ func (s *simulated) restore(i int, files []string, o backup.LoadOptions) {
 		s.t.Fatal(err)
 	}
 	defer chain.Close()
-	if _, err := backup.Load(s.t.Context(), s.Nodes[i], chain, o); err != nil {
+	done, err := s.servers[i].load(s.t.Context(), chain, o)
+	if err != nil {
 		s.t.Fatal(err)
 	}
+	return done
 }
 
 // dial connects to node i. The caller must close the client.

@@ -48,10 +48,15 @@ type fixture struct {
 
 func start(t *testing.T, args ...string) *fixture {
 	t.Parallel()
+	return startIn(t, t.TempDir(), args...)
+}
+
+// startIn is start for a data directory.
+func startIn(t *testing.T, dir string, args ...string) *fixture {
 	if err := framework.NoteSources(root); err != nil {
 		t.Fatal(err)
 	}
-	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: t.TempDir(), Args: append(args, "--partitions", "3")})
+	s, err := framework.Start(framework.ServerConfig{Binary: program, Dir: dir, Args: append(args, "--partitions", "3")})
 	if err != nil {
 		t.Fatal(err)
 	}

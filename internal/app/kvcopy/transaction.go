@@ -130,6 +130,9 @@ func (im *importer) write(ctx context.Context, entries []*entry) (wrote bool, er
 	if drifted := driftedKeys(entries); len(drifted) > 0 {
 		return false, DriftError(drifted)
 	}
+	if err := im.createSequences(ctx, entries); err != nil {
+		return false, err
+	}
 	var p pipeline
 	for _, e := range entries {
 		if !e.outcome.writes() {

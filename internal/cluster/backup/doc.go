@@ -3,7 +3,7 @@
 //
 // A backup is a paged snapshot read at one timestamp, which a history hold protects from garbage
 // collection. It therefore contains all of a transaction or none of it, and costs the cluster only
-// reads. It holds all of op.DataSpaces, and the users.
+// reads. It holds all of op.DataSpaces, the users and the settings.
 //
 // A full backup has no history. An incremental backup holds every version since an earlier backup,
 // including deletions, so a restore can stop at any timestamp in between. It is refused if the

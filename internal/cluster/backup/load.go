@@ -30,10 +30,8 @@ const batchBytes = 1 << 20
 type LoadOptions struct {
 	// At is the timestamp whose state is restored. Zero means that of the last backup.
 	At op.Timestamp
-	// SequenceSkip is the number of values by which each sequence is advanced.
+	// SequenceSkip is the number of values by which each sequence of the backups is advanced.
 	SequenceSkip uint64
-	// RefuseSequences makes the restore fail with ErrSequences if the backups have a sequence.
-	RefuseSequences bool
 	// ResetClock starts cluster time at the wall clock, even if the old cluster was ahead of it. See rewinder.
 	ResetClock bool
 	// Progress is called periodically. It may be nil.
@@ -76,11 +74,6 @@ func Load(ctx context.Context, n Node, chain archive.Chain, o LoadOptions) (r Re
 	covering, err := chain.Covering(cmp.Or(o.At, chain.Last().ID))
 	if err != nil {
 		return r, err
-	}
-	if o.RefuseSequences {
-		if err := checkNoSequences(ctx, chain, o.At); err != nil {
-			return r, err
-		}
 	}
 	if _, err := n.Router().Now(ctx, 1); err != nil { // This waits for the oracle to start.
 		return r, err
@@ -237,9 +230,6 @@ func (l *loader) row(ctx context.Context, r op.Row) error {
 			return nil
 		}
 	case op.SpaceSeq:
-		if l.o.RefuseSequences && !r.Deleted {
-			return sequenceError(&r)
-		}
 		if err := l.skip(&r); err != nil {
 			return err
 		}

@@ -48,9 +48,17 @@ func decodeRecord(value []byte) (record, error) {
 }
 
 // StoredValues returns the values of Service.Set in a stored record. Settings with a Storage are not among them.
-func StoredValues(value []byte) (Values, error) {
+// protected reports whether the cluster requires that its nodes have a password.
+func StoredValues(value []byte) (values Values, protected bool, err error) {
 	r, err := decodeRecord(value)
-	return r.Set, err
+	return r.Set, r.Protected, err
+}
+
+// ProtectedRecord returns the stored record of a cluster in which no node has declared its settings yet, and
+// every node must have a password.
+func ProtectedRecord() []byte {
+	r := record{Nodes: map[string]Values{}, Agreed: Values{}, Set: Values{}, Protected: true}
+	return r.encode()
 }
 
 // encode returns the same bytes for equal records.

@@ -98,7 +98,7 @@ func checkedBackup(e *Env) int {
 // restoreSurvivor writes the data directory "survivor".
 func restoreSurvivor(e *Env) {
 	backUp(e)
-	e.kahuna("restore backup --data-dir survivor")
+	e.kahuna("restore backup --data-dir survivor --sequence-skip 0")
 }
 
 // backUp writes the file "backup", unless an earlier job has.

@@ -18,6 +18,9 @@
 {{- if and (eq $job "recover") (not .Values.bootstrap.claims) }}
 {{- fail "bootstrap.claims is empty: name the surviving claims" }}
 {{- end }}
+{{- if not (contains "--sequence-skip" (join " " .Values.bootstrap.args)) }}
+{{- fail "bootstrap.args lacks --sequence-skip=N: see docs/operations/backup.md for the number" }}
+{{- end }}
 {{- /* A node that starts on an old claim would revive the old cluster. */}}
 {{- range $i := until (int .Values.replicas) }}
 {{- $claim := printf "%s%d" $prefix $i }}

@@ -34,18 +34,24 @@ import (
 // ErrMissing reports that a part of the cluster has no surviving replica.
 var ErrMissing = errors.New("no surviving replica")
 
+// ErrUnverified reports that the logs cannot show whether a range was idle or lacks writes.
+var ErrUnverified = errors.New("the recovered data may contain half a transaction")
+
 // Options configure a recovery.
 type Options struct {
 	Dirs []string // The surviving data directories, which no server may be using.
 	// Scratch is a directory for their copies, which Salvage creates and removes.
 	Scratch string
 	// AllowMissing leaves a range without a surviving replica empty instead of failing, and accepts a
-	// replica that has lost records or its log.
+	// replica that has lost records or its log, or that may lack its part of a transaction.
 	AllowMissing bool
 	// WholeTransactions drops all writes that could belong to an incomplete transaction, also without
 	// evidence that they do.
 	WholeTransactions bool
-	Meta              archive.MetaSelector // If it is nil, no entry of the meta store is recovered.
+	// Meta selects the entries of the meta store to recover. If no replica of the meta group survives,
+	// MetaIfLost takes their place. Both may be nil.
+	Meta       archive.MetaSelector
+	MetaIfLost []archive.MetaEntry
 	// BoundAhead is the tso.Config.BoundAhead of the old cluster, or 0 for the default.
 	BoundAhead time.Duration
 }
@@ -117,7 +123,17 @@ func (r *recovery) open(ctx context.Context) error {
 	if err := r.resolveTransactions(ctx); err != nil {
 		return err
 	}
-	return r.checkCut()
+	return cmp.Or(r.checkCut(), r.checkVerified())
+}
+
+// checkVerified returns an error if a range is unverified, unless AllowMissing accepts that.
+func (r *recovery) checkVerified() error {
+	if len(r.unverified) == 0 || r.o.AllowMissing {
+		return nil
+	}
+	rg := slices.MinFunc(r.unverified, func(a, b *keyRange) int { return cmp.Compare(a.replica.state.Last, b.replica.state.Last) })
+	return fmt.Errorf("%w: partition %d (%s) in %s was either idle or behind after %s", ErrUnverified,
+		rg.replica.id, rg, rg.replica.survivor.dir, archive.FormatTime(rg.replica.state.Last))
 }
 
 // checkCounts returns an error if a chosen replica has lost keys, locks or sequences. With AllowMissing it
@@ -206,11 +222,13 @@ func (r *recovery) read(rg *keyRange, o op.Op) (op.Result, error) {
 	return rg.replica.survivor.read(at, rg.replica.state.Flushes.Pending, o)
 }
 
-func (r *recovery) addMeta(e *archive.Encoder) error {
-	if r.meta == nil || r.o.Meta == nil {
-		return nil
+func (r *recovery) addMeta(e *archive.Encoder) (err error) {
+	var entries []archive.MetaEntry
+	if r.meta == nil {
+		entries = r.o.MetaIfLost
+	} else if r.o.Meta != nil {
+		entries, err = r.o.Meta(r.listMeta)
 	}
-	entries, err := r.o.Meta(r.listMeta)
 	for _, entry := range entries {
 		e.Meta(entry)
 	}

@@ -248,7 +248,7 @@ func TestRecoverWithoutEvidence(t *testing.T) {
 }
 
 // A range without recent writes looks like one whose replica lags, once the other logs are truncated.
-func TestRangeThatMayLagIsReported(t *testing.T) {
+func TestRangeThatMayLagNeedsAChoice(t *testing.T) {
 	longtest.SkipIfShort(t)
 	withCluster(t, 3, 3, func(f fixture) {
 		f.WaitPlaced()
@@ -267,10 +267,14 @@ func TestRangeThatMayLagIsReported(t *testing.T) {
 			}
 		}
 		f.Stop(0)
-		if got := f.recoverWhole(f.dataDir(0)); !strings.Contains(got.report, "UNVERIFIED") || got.values["late"] != "v" {
-			t.Errorf("recovered %v with the report:\n%s", got.values, got.report)
+		if _, err := f.recover(false, f.dataDir(0)); !errors.Is(err, recovery.ErrUnverified) {
+			t.Errorf("without a choice, the recovery returned %v", err)
 		}
-		got, err := f.recoverWith(recovery.Options{Dirs: []string{f.dataDir(0)}, WholeTransactions: true})
+		got, err := f.recover(true, f.dataDir(0))
+		if err != nil || !strings.Contains(got.report, "UNVERIFIED") || got.values["late"] != "v" {
+			t.Errorf("with missing ranges allowed, recovered %v, %v with the report:\n%s", got.values, err, got.report)
+		}
+		got, err = f.recoverWith(recovery.Options{Dirs: []string{f.dataDir(0)}, WholeTransactions: true})
 		if err != nil || strings.Contains(got.report, "UNVERIFIED") || got.values["late"] != "" || got.balance() != 0 {
 			t.Errorf("with whole transactions, recovered %v, %v with the report:\n%s", got.values, err, got.report)
 		}

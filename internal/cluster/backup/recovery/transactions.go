@@ -22,8 +22,9 @@ import (
 //  2. If a replica is known to lag, and the other logs do not reach back to its end, then
 //     transactions that it lacks may have left no evidence. The cut is then at its end.
 //
-// If the evidence cannot show whether a replica was idle or lagged, the report says so, and
-// Options.WholeTransactions places the cut at the replica's end.
+// If the evidence cannot show whether a replica was idle or lagged, the recovery fails with ErrUnverified.
+// Options.WholeTransactions places the cut at the replica's end instead, and Options.AllowMissing
+// keeps the later writes.
 
 // replicationDelay is more than a running survivor usually lags.
 const replicationDelay = 7 * time.Second
@@ -73,7 +74,7 @@ func (r *recovery) resolveTransactions(ctx context.Context) error {
 }
 
 // findUnverified finds the replicas that may lack their part of a transaction below the cut although
-// no evidence shows it. It moves the cut to their ends or leaves them for the report.
+// no evidence shows it. It moves the cut to their ends or adds them to r.unverified.
 func (r *recovery) findUnverified(ev *evidence) {
 	for _, rg := range r.ranges.present() {
 		end := max(rg.replica.state.Last, 1)
