@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,8 +27,8 @@ func (b *itemCounter) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	return out
 }
 
-// A scan of a crowded slot returns each name once, whichever nodes receive its calls. It reads each
-// name once too, unless the nodes restart.
+// A scan of a crowded slot reads and returns each name once, whichever nodes receive its calls. After a restart of
+// the node that has issued its cursor, it repeats names.
 func TestScanAcrossNodes(t *testing.T) {
 	const names = 500
 	r := newFixture(command.Limits{})
@@ -63,11 +64,12 @@ func TestScanAcrossNodes(t *testing.T) {
 				for _, name := range page {
 					seen[name] = true
 				}
-				if returned += len(page); restart {
+				if returned += len(page); restart && call == 1 {
 					start(id)
 				}
 			}
-			if len(seen) != names || returned != names || !restart && backend.items != names {
+			repeated := returned > names || backend.items > names
+			if len(seen) != names || repeated != restart {
 				t.Errorf("%s, restart %v: read %d, returned %d, distinct %d; want %d",
 					command, restart, backend.items, returned, len(seen), names)
 			}
@@ -75,12 +77,38 @@ func TestScanAcrossNodes(t *testing.T) {
 	}
 }
 
-// A cursor whose name is deleted and stored nowhere starts its slot again.
+// A cursor that is stored nowhere starts its slot again.
 func TestScanWithLostCursor(t *testing.T) {
 	c := newFixture(command.Limits{}).client(1, 2)
 	c.do(t, "MSET {t}a 1 {t}c 1")
-	lost := cursor.Of(op.SpaceKey, op.Position{Slot: op.Slot([]byte("t")), Name: []byte("{t}b")})
+	lost, _ := cursor.New(1).Issue(op.SpaceKey, cursor.Position{Slot: op.Slot([]byte("t")), Name: []byte("{t}b")}, op.Newest)
 	if next, keys := scanPage(t, c, lost); next != 0 || len(keys) != 2 {
 		t.Errorf("got cursor %d and keys %q", next, keys)
+	}
+}
+
+// The members at the cursor are always newer than the scan, and a permanent one lies behind them.
+func TestScanSkipsNewerMembers(t *testing.T) {
+	c := newFixture(command.Limits{}).client(1, 2)
+	added := 0
+	add := func(count int) {
+		line := "SADD s worker"
+		for range count {
+			line += fmt.Sprintf(" job:%06d", added)
+			added++
+		}
+		c.do(t, line)
+	}
+	add(200)
+	var page []string
+	for calls, at := 0, uint64(0); calls == 0 || at != 0; calls++ {
+		if calls == 100 {
+			t.Fatal("the scan does not end")
+		}
+		at, page = parseScanReply(t, c.do(t, fmt.Sprint("SSCAN s ", at)))
+		add(20)
+	}
+	if !slices.Contains(page, "worker") {
+		t.Errorf("the last page is %q", page)
 	}
 }

@@ -277,8 +277,8 @@ func TestScanMissesNothing(t *testing.T) {
 			if cursor == 0 {
 				break
 			}
-			if cursor >= 1<<53 {
-				t.Fatalf("cursor %d is not exact as floating point", cursor)
+			if cursor >= 1e14 {
+				t.Fatalf("cursor %d has more digits than Lua prints", cursor)
 			}
 			other.do(t, fmt.Sprintf("SET extra%d v", page))
 			if positions > 1 || page < 20 {

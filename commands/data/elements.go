@@ -192,13 +192,15 @@ func (l layout) shortest(all [][]byte) int {
 type elementScan struct {
 	layout
 	cursors *cursor.Table
-	match   []byte // glob pattern; nil matches all members
+	version op.ClusterVersion
+	at      cursor.Position // where the page begins
+	match   []byte          // glob pattern; nil matches all members
 }
 
 func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 	return func(p *command.Parser) command.Request {
 		o := &op.ScanElements{Key: p.Lookup(), Type: typ, Count: 10}
-		s := elementScan{layout: layout{typ, typ != op.TypeSet}, cursors: p.Cursors}
+		s := elementScan{layout: layout{typ, typ != op.TypeSet}, cursors: p.Cursors, version: p.Backend.ClusterVersion()}
 		from := toCursor(p, bytes.TrimPrefix(p.Next(), []byte("-"))) // Redis parses it with strtoul
 		for p.More() {
 			switch {
@@ -216,9 +218,13 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 			return command.One(o, withElements(s.write))
 		}
 		return command.Request{Run: func(ctx context.Context, c *command.Call) error {
-			at, _ := s.cursors.Lookup(ctx, op.SpacePage, from)
-			resumed := *o
-			resumed.From = at.Name
+			s, resumed := s, *o // A transaction can run the request again.
+			s.at = s.cursors.Lookup(ctx, op.SpacePage, from)
+			if skipNewNames(ctx, c, &s.at, nextElement(ctx, resumed)) {
+				writeScan(c, 0, nil)
+				return nil
+			}
+			resumed.From = s.at.Name
 			res, err := c.One(ctx, &resumed)
 			if err == nil {
 				c.ReplyTo(ctx, res, withElements(s.write))
@@ -229,9 +235,10 @@ func parseElementScan(typ op.Type) func(p *command.Parser) command.Request {
 }
 
 func (s elementScan) write(w *resp.Writer, res *op.Result, all [][]byte) {
-	var cursor uint64
-	for slot, issued := uint16(1), res.Next == nil; !issued; slot++ { // another slot avoids a collision
-		cursor, issued = s.cursors.Issue(op.SpacePage, &op.Position{Slot: slot, Name: res.Next.Name})
+	var to uint64
+	for slot, issued := uint16(op.Slots-1), res.Next == nil; !issued; slot-- { // another slot avoids a collision
+		next := cursor.Position{Slot: slot, Name: res.Next.Name, Pages: s.at.Pages + 1, Seen: s.at.Seen}
+		to, issued = s.cursors.Issue(op.SpacePage, next, s.version)
 	}
 	found, pattern := all[:0], glob.New(s.match)
 	for i := 0; i < len(all); i += s.stride() {
@@ -246,6 +253,6 @@ func (s elementScan) write(w *resp.Writer, res *op.Result, all [][]byte) {
 		}
 	}
 	w.Array(2)
-	w.BulkString(strconv.FormatUint(cursor, 10))
+	w.BulkString(strconv.FormatUint(to, 10))
 	command.WriteItems(w, found)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -82,17 +81,19 @@ func takeScanCount(p *command.Parser) uint32 {
 }
 
 // scan writes the page that starts at the cursor from. A non-empty kind filters by value type.
-func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind string) (err error) {
-	o.From, err = positionOf(ctx, c, o.Space, o.Prefix, from)
-	if err != nil {
-		return err
-	}
+func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind string) error {
 	var pattern []byte
 	if o.Space != op.SpaceLease && mayMatchUnreadable(c, o.Match) {
 		// A page ends after COUNT matches, so its cursor would reveal whether an omitted name matches.
 		pattern, o.Match, o.Limit = o.Match, nil, max(o.Limit, unmatchedItems)
 	}
 	narrow(&o)
+	at := c.Cursors.Lookup(ctx, o.Space, from)
+	if skipNewNames(ctx, c, &at, nextInSlot(ctx, o.Space, o.Prefix)) {
+		writeScan(c, uint64(slotAfter(at.Slot).Slot), nil)
+		return nil
+	}
+	o.From = at.Position
 	first := o
 	r, err := c.One(ctx, &first)
 	if err != nil {
@@ -102,7 +103,7 @@ func scan(ctx context.Context, c *command.Call, o op.Scan, from uint64, kind str
 	var to uint64
 	// If the page ends within a slot, read the rest of the slot if it is short, so that most cursors
 	// are plain slot numbers. The loop repeats only after a collision of two cursors.
-	for issued := false; !issued; to, issued = c.Cursors.Issue(o.Space, next) {
+	for issued := false; !issued; to, issued = issueCursor(c, o.Space, at, next) {
 		if next == nil || len(next.Name) == 0 {
 			continue
 		}
@@ -144,32 +145,17 @@ func mayMatchUnreadable(c *command.Call, pattern []byte) bool {
 	return len(pattern) > 0 && !c.Host.User().MayReadAll(glob.Prefix(pattern))
 }
 
-var errPositionFound = errors.New("the position of the cursor was found")
-
-// positionOf returns the position of a cursor. If no node stores it, positionOf searches the
-// cursor's slot for the name, and returns the start of the slot if the name no longer exists. The
-// search is no part of a transaction, so it causes no conflicts.
-func positionOf(ctx context.Context, c *command.Call, space op.Space, prefix []byte, from uint64) (op.Position, error) {
-	at, found := c.Cursors.Lookup(ctx, space, from)
-	if found {
-		return at, nil
+// issueCursor returns the cursor of the page that begins at next and follows the page at last. If next is nil, that
+// is 0, which ends the scan. See cursor.Table.Issue for ok.
+func issueCursor(c *command.Call, space op.Space, last cursor.Position, next *op.Position) (to uint64, ok bool) {
+	if next == nil {
+		return 0, true
 	}
-	search := c.NewCall(nil)
-	slot := op.Scan{Space: space, Prefix: prefix, From: at, To: slotAfter(at.Slot), Limit: command.PageItemsMax, MaxBytes: command.PageBytesMax}
-	err := eachPage(ctx, search, slot, func(items []op.Item) error {
-		for i := range items {
-			if candidate := (op.Position{Slot: at.Slot, Name: items[i].Key}); cursor.Of(space, candidate) == from {
-				at = candidate
-				return errPositionFound
-			}
-		}
-		return nil
-	})
-	if !errors.Is(err, errPositionFound) {
-		return at, err
+	at := cursor.Position{Position: *next}
+	if next.Slot == last.Slot {
+		at.Pages, at.Seen = last.Pages+1, last.Seen
 	}
-	c.Cursors.Issue(space, &at)
-	return at, nil
+	return c.Cursors.Issue(space, at, c.Backend.ClusterVersion())
 }
 
 // slotAfter returns the end of a slot. For the last slot that is the zero Position, which as a

@@ -1,26 +1,19 @@
-// Package cursor maps scan positions to the integer cursors of SCAN, LOCKSCAN and SEQSCAN.
+// Package cursor maps scan positions to the integer cursors of SCAN, HSCAN and the other scans.
 //
-// A position is a slot and a name. The name does not fit into an integer, so a cursor holds a hash
-// of it. The cursor of a position is therefore the same on every node and after a restart, and does
-// not depend on partitions. A node finds the name in the first of these places that has it:
+// A position has a slot and a name. The name does not fit into an integer, so a cursor holds a hash
+// of the position, which does not depend on nodes or partitions. A node finds the position in its own
+// Table, which holds those that it has recently issued, or else in the Table of a peer. If no table
+// has it, the scan continues at the start of a slot that is not after the position, and so repeats names.
 //
-//  1. Its own Table, which holds the positions that it has recently issued.
-//  2. The Table of a peer, at the cost of one RPC.
-//  3. The slot itself, where the caller of Lookup searches for a name with that cursor.
-//
-// If the name is in no table and has been deleted, the scan repeats the slot.
-//
-// A Table never issues one cursor for two names. A collision between a name in one place and a name
-// in another goes unnoticed and moves the scan within its slot. Its probability per lookup is the
-// number of candidate names in that slot divided by 2^39.
+// A Table never issues one cursor for two positions. A collision between the tables of two nodes goes
+// unnoticed. For a lookup at another node than the issuing one, its probability is the number of that
+// node's positions in nearby slots, divided by about 2^39.
 package cursor
 
 import (
 	"bytes"
 	"container/list"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"sync"
 	"time"
 
@@ -28,38 +21,20 @@ import (
 	"kahuna/internal/op"
 )
 
-// A cursor holds a slot number in its low slotBits and the hash of a name in the hashBits above
-// them. Hash 0 means the start of the slot. Cursors stay below 2^53, so clients that use
-// floating-point numbers represent them exactly.
-const (
-	slotBits = 14
-	hashBits = 39
-)
-
 const (
 	// DefaultLimit is the number of positions that a node stores.
 	DefaultLimit = 1 << 16
-	// maxNameBytes limits the total size of the stored names.
-	maxNameBytes = 32 << 20
+	// storedBytesMax limits the total size of the stored positions.
+	storedBytesMax = 32 << 20
 	// peerTimeout bounds the wait for a peer. It applies only if no other peer has the position.
 	peerTimeout = 500 * time.Millisecond
 )
 
-// positionRPC returns the name that a node stores for a cursor, or nothing.
+// positionRPC returns the position that a node stores for a cursor, or nothing.
 // Late copy: it only reads.
 var positionRPC = rpc.NewMethod[rpc.Uint, rpc.Raw](rpc.ScanPosition)
 
-// Of returns the cursor of a position. Nodes of different versions must agree on it.
-func Of(space op.Space, at op.Position) uint64 {
-	if len(at.Name) == 0 {
-		return uint64(at.Slot)
-	}
-	sum := sha256.Sum256(append([]byte{byte(space)}, at.Name...))
-	hash := max(binary.BigEndian.Uint64(sum[:])>>(64-hashBits), 1)
-	return hash<<slotBits | uint64(at.Slot)
-}
-
-// Table stores the names of cursors and evicts the least recently used. It is safe for concurrent
+// Table stores the positions of cursors and evicts the least recently used. It is safe for concurrent
 // use.
 type Table struct {
 	limit int
@@ -68,12 +43,12 @@ type Table struct {
 	mu       sync.Mutex
 	byCursor map[uint64]*list.Element
 	used     *list.List // of *entry, most recently used first
-	bytes    int        // total size of the stored names
+	bytes    int        // total size of the stored positions
 }
 
 type entry struct {
 	cursor uint64
-	name   []byte
+	stored []byte // see encode
 }
 
 // New returns a Table that stores up to limit positions and has no peers.
@@ -86,54 +61,54 @@ func New(limit int) *Table {
 func (t *Table) Connect(peers rpc.Peers) {
 	t.peers = peers
 	positionRPC.Handle(peers.Endpoint, func(_ context.Context, cursor rpc.Uint) (rpc.Raw, error) {
-		return t.name(uint64(cursor)), nil
+		return t.stored(uint64(cursor)), nil
 	})
 }
 
-// Issue stores a position and returns its cursor, or 0 if at is nil, which means the end of the
-// scan. ok is false if the cursor stands for another name; the caller must then choose another
-// position.
-func (t *Table) Issue(space op.Space, at *op.Position) (cursor uint64, ok bool) {
-	if at == nil {
-		return 0, true
+// Issue stores a position and returns its cursor. ok is false if the cursor stands for another
+// position; the caller must then choose another one.
+func (t *Table) Issue(space op.Space, at Position, version op.ClusterVersion) (cursor uint64, ok bool) {
+	if len(at.Name) == 0 {
+		return uint64(at.Slot), true
 	}
-	if cursor = Of(space, *at); len(at.Name) == 0 {
-		return cursor, true
-	}
+	cursor, stored := encode(space, at, version)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e, found := t.byCursor[cursor]; found {
 		t.used.MoveToFront(e)
-		return cursor, bytes.Equal(e.Value.(*entry).name, at.Name)
+		return cursor, bytes.Equal(e.Value.(*entry).stored, stored)
 	}
-	t.byCursor[cursor] = t.used.PushFront(&entry{cursor, bytes.Clone(at.Name)})
-	t.bytes += len(at.Name)
-	for t.used.Len() > t.limit || t.bytes > maxNameBytes {
+	t.byCursor[cursor] = t.used.PushFront(&entry{cursor, stored})
+	t.bytes += len(stored)
+	for t.used.Len() > t.limit || t.bytes > storedBytesMax {
 		oldest := t.used.Remove(t.used.Back()).(*entry)
 		delete(t.byCursor, oldest.cursor)
-		t.bytes -= len(oldest.name)
+		t.bytes -= len(oldest.stored)
 	}
 	return cursor, true
 }
 
 // Lookup returns the position of a cursor. If neither this node nor a reachable peer stores it,
-// Lookup returns the start of the cursor's slot and false.
-func (t *Table) Lookup(ctx context.Context, space op.Space, cursor uint64) (at op.Position, found bool) {
-	slot := uint16(cursor & (1<<slotBits - 1))
-	if at = (op.Position{Slot: slot, Name: t.name(cursor)}); Of(space, at) == cursor {
-		return at, true
+// Lookup returns the start of the cursor's slot.
+func (t *Table) Lookup(ctx context.Context, space op.Space, cursor uint64) Position {
+	start := Position{Slot: slotOf(cursor)}
+	if cursor == uint64(start.Slot) {
+		return start
 	}
-	for name := range positionRPC.Broadcast(ctx, t.peers, peerTimeout, rpc.Uint(cursor)) {
-		if at.Name = name; Of(space, at) == cursor {
-			return at, true
+	if at, ok := decode(space, cursor, t.stored(cursor)); ok {
+		return at
+	}
+	for stored := range positionRPC.Broadcast(ctx, t.peers, peerTimeout, rpc.Uint(cursor)) {
+		if at, ok := decode(space, cursor, stored); ok {
+			return at
 		}
 	}
-	return op.Position{Slot: slot}, false
+	return start
 }
 
-// name returns the stored name of a cursor, or nil. The name stays stored, because a client may
+// stored returns the encoded position of a cursor, or nil. It stays stored, because a client may
 // request the same page again.
-func (t *Table) name(cursor uint64) []byte {
+func (t *Table) stored(cursor uint64) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e, ok := t.byCursor[cursor]
@@ -141,5 +116,5 @@ func (t *Table) name(cursor uint64) []byte {
 		return nil
 	}
 	t.used.MoveToFront(e)
-	return e.Value.(*entry).name
+	return e.Value.(*entry).stored
 }
