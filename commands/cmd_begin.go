@@ -55,7 +55,7 @@ func directBegin(s *Session, x *execution) {
 		x.w.Error(command.ErrorText(err))
 		return
 	}
-	s.txn.interactive, s.txn.readOnly = txn, o.ReadOnly
+	s.txn.interactive, s.txn.readOnly, s.txn.past = txn, o.ReadOnly, at.Given
 	x.w.Uint(uint64(txn.Snapshot()))
 }
 

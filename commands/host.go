@@ -44,6 +44,8 @@ func (h host) Authorize(row *command.Row, args [][]byte) error {
 
 func (h host) Queuing() bool { return h.s.txn.multi != nil }
 
+func (h host) ReadsPast() bool { return h.s.txn.interactive != nil && h.s.txn.past }
+
 func (h host) Tracking() bool { return h.s.tracking.state.Load() != nil }
 
 func (h host) SeesLentSlots() bool { return h.s.seesLentSlots() }

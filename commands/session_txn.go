@@ -26,6 +26,7 @@ type sessionTxn struct {
 	multi       *multiQueue      // nil outside MULTI
 	watched     []op.ReadVersion // the watched keys, without duplicates
 	command     commandLine      // the command that is running or blocked
+	past        bool             // the interactive transaction has ASOF
 	interactive command.Txn      // nil outside BEGIN
 	readOnly    bool             // of the interactive transaction
 	// doomed is the reply to all further commands of an interactive transaction that cannot commit; see session_doom.go.

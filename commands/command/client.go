@@ -72,6 +72,8 @@ type Host interface {
 	Authorize(row *Row, args [][]byte) error
 	// Queuing reports whether the session is inside MULTI.
 	Queuing() bool
+	// ReadsPast reports whether the session is inside BEGIN READONLY ASOF.
+	ReadsPast() bool
 	// Tracking reports whether CLIENT TRACKING is on.
 	Tracking() bool
 	// SeesLentSlots reports whether the client gets the slot map of operator.Topology.LendSlots.

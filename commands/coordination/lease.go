@@ -278,7 +278,7 @@ func parseLeaseInfo(p *command.Parser) command.Request {
 				lease.SetTTLMilli(now.TTLMilli())
 			}
 		}
-		info := command.Map{{"id", uint64(get.ID)}, {"ttl-ms", lease.TTLMilli()}}
+		info := command.Map{{"id", uint64(get.ID)}, {"ttl-ms", command.OrNil(lease.TTLMilli(), !at.Host.ReadsPast())}}
 		if !counts {
 			return at.ReplyUnless(info, nil)
 		}

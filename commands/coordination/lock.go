@@ -48,7 +48,7 @@ func lockRows() []command.Row {
 			command.Row{Name: "lockinfo", Arity: -2, Flags: "readonly fast", Syntax: "name [OWNER owner | ASOF time]", Parse: parseLockInfo,
 				Summary: "Return a lock's name, mode, permits, holders and number of waiters as a map, or nil if it is free. " +
 					"OWNER lists only that holder, at a cost that does not depend on the others, and returns nil if owner " +
-					"does not hold the lock. ASOF shows an earlier state."}),
+					"does not hold the lock. ASOF shows an earlier state, in which the number of waiters is nil and each ttl-ms is a lower bound."}),
 		lockViewRows(),
 		[]command.Row{{Name: "lockscan", Arity: -2, Flags: "readonly", Syntax: "cursor [MATCH pattern] [COUNT count]",
 			Complexity: data.ScanComplexity, Parse: data.ParseScan(op.SpaceLock), Summary: "Iterate over the names of held locks, like SCAN."}},
@@ -178,26 +178,26 @@ func parseLockInfo(p *command.Parser) command.Request {
 	if at.Given {
 		return historicalRequest(p, at, command.One(&op.LockInfoAt{Name: name}, replyHistoricalLock(name)))
 	}
+	present := !p.Host.ReadsPast() // The leader reports the waiters and the remaining times of the present.
 	return command.One(o, func(w *resp.Writer, a command.ReplyInput) {
 		if !a.First().Found || a.First().Lock == nil {
 			w.Null()
 			return
 		}
-		writeLock(w, name, a.First().Lock, a.First().Waiters())
+		writeLock(w, name, a.First().Lock, command.OrNil(a.First().Waiters(), present), func(h op.Hold) any {
+			return command.OrNil(h.TTLMilli, present)
+		})
 	})
 }
 
-// replyHistoricalLock writes a lock's state at an earlier time. The remaining leases are estimates
-// from timestamps; real leases run on the leader's monotonic clock.
 func replyHistoricalLock(name []byte) command.ReplyFunc {
-	return command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
-		l := a.First().Lock
-		for i := range l.Holds {
-			h := &l.Holds[i]
-			h.TTLMilli = max(0, h.TTLMilli-(a.Now.UnixMilli()-h.Granted.UnixMilli()))
-		}
-		writeLock(w, name, l, 0)
-	})
+	return command.IfFound(func(w *resp.Writer, a command.ReplyInput) { writePastLock(w, name, a.First().Lock, a.Now) })
+}
+
+// writePastLock writes a lock's stored state at an earlier time. The number of waiters is nil, because queues are not
+// stored. The remaining times are lower bounds, because a TTL runs on the leader's clock and never ends early.
+func writePastLock(w *resp.Writer, name []byte, l *op.LockState, at op.Timestamp) {
+	writeLock(w, name, l, nil, func(h op.Hold) any { return max(0, h.TTLMilli-(at.UnixMilli()-h.Granted.UnixMilli())) })
 }
 
 // lockMode returns the mode and the number of permits as replies show them.
@@ -211,12 +211,12 @@ func lockMode(l *op.LockState) (mode string, permits uint32) {
 	return "exclusive", 1
 }
 
-func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting int64) {
+func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting any, remaining func(op.Hold) any) {
 	mode, permits := lockMode(l)
 	holders := command.WriterFunc(func(w *resp.Writer) {
 		w.Array(len(l.Holds))
 		for _, h := range l.Holds {
-			fields := command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", h.TTLMilli}}
+			fields := command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", remaining(h)}}
 			if h.Lease != 0 {
 				fields = command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", -1}, {"lease", h.Lease}}
 			}

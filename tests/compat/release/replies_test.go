@@ -35,7 +35,7 @@ func replay(s *server, file string, mask, save bool) (diffs []string) {
 			}
 		}
 		got := format(s.do(args...), mask)
-		if lines[i] = command + " => " + got; got != want && !save {
+		if lines[i] = command + " => " + got; got != announced(args[0], want) && !save {
 			diffs = append(diffs, fmt.Sprintf("%s:%d: %s\n got %s\nwant %s", file, i+1, command, got, want))
 		}
 	}
@@ -43,6 +43,14 @@ func replay(s *server, file string, mask, save bool) (diffs []string) {
 		writeLines(s.t, file, lines)
 	}
 	return diffs
+}
+
+// announced applies the changes that the changelog announces to a recorded reply.
+func announced(command, reply string) string {
+	if command == "KCHANGES" || command == "KWATCH" {
+		return strings.ReplaceAll(reply, `$"waiting" :0`, `$"waiting" nil`)
+	}
+	return reply
 }
 
 // format prints a reply with its RESP types. It keeps only the prefix of an error, and always masks
