@@ -24,7 +24,7 @@ func TestTxnOptions(t *testing.T) {
 	})
 }
 
-// Txn commits after an error that its function has ignored, and TxnWith does not.
+// No transaction commits after an error that its function has ignored, although this server would.
 func TestIgnoredErrorInTxn(t *testing.T) {
 	ctx, fence := context.Background(), IfHeld("lock", 7)
 	for name, c := range map[string]struct {
@@ -48,12 +48,9 @@ func TestIgnoredErrorInTxn(t *testing.T) {
 				c.run(tx)
 				return nil
 			}
-			err := p.TxnWith(ctx, TxnOptions{}, fn)
+			err := p.Txn(ctx, fn)
 			if (err != nil) != c.fails || (len(f.called("COMMIT")) == 0) != c.fails || len(f.called("BEGIN")) != 1 {
-				t.Errorf("%s: TxnWith returned %v; %q", name, err, f.called(""))
-			}
-			if err := p.Txn(ctx, fn); err != nil {
-				t.Errorf("%s: Txn returned %v", name, err)
+				t.Errorf("%s: Txn returned %v; %q", name, err, f.called(""))
 			}
 		})
 	}

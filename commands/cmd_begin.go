@@ -25,7 +25,7 @@ func beginRows() []command.Row {
 			Direct: direct(directCommit),
 			Summary: "Atomically commit the writes since BEGIN and return the commit timestamp. Any error ends the " +
 				"transaction, and nothing was changed unless the error is UNCERTAIN. It fails if a command of the transaction " +
-				"was refused, for example for unavailability, a permission or a size."},
+				"has returned an error, unless the transaction is READONLY."},
 		{Name: "rollback", Arity: 1, Flags: flags, Direct: direct(directRollback), Summary: "Discard the writes since BEGIN."},
 		{Name: "txnstatus", Arity: 2, Flags: "readonly fast", Syntax: "start-timestamp", Parse: parseTxnStatus,
 			Summary: "Return the status of the transaction for which BEGIN returned start-timestamp: committed (with the " +
@@ -84,13 +84,10 @@ func directCommit(s *Session, x *execution) {
 	if txn == nil {
 		return
 	}
-	if s.inDoubt {
-		s.txn.doomed = cmp.Or(s.txn.doomed, errAfterUncertain)
-	}
-	if s.txn.doomed != "" {
+	if refusal := s.txn.commitRefusal(); refusal != "" {
 		txn.Rollback()
 		s.pubsub.outbox = nil
-		x.w.Error(s.txn.doomed)
+		x.w.Error(refusal)
 		return
 	}
 	at, err := txn.Commit(x.ctx)

@@ -119,7 +119,7 @@ that breaks before the reply arrives in the same way.
 			"Stop the work that the lock protects. In ´BEGIN´, send ´ROLLBACK´ unless this was the reply to ´COMMIT´.") +
 		cells("´"+command.ErrorText(coord.ErrTimedOut)+"´", "The transaction of ´BEGIN´ expired before ´COMMIT´, by default after 5 s. The reply goes on with the time.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again, faster or with a longer ´TIMEOUT´.") +
-		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "A command was refused, for example for a permission or a size, and that has ended the transaction of ´BEGIN´.",
+		cells("´"+command.ErrorText(coord.ErrRolledBack)+"´", "A command has returned an error, and that has ended the transaction of ´BEGIN´.",
 			"Send ´ROLLBACK´ unless this was the reply to ´COMMIT´. Then run it again.") +
 		cells("´EXECABORT´", "A command could not be queued after ´MULTI´. Nothing was changed.", "Fix that command.") +
 		cells("´ERR script stopped´", "The script exceeded a limit, would have rounded an integer, or was killed. Nothing was changed.",

@@ -278,7 +278,6 @@ func (s *Session) reject(x *execution, err string) {
 		err = discardedBecause(err)
 	}
 	s.add(x, command.Request{Err: err})
-	s.txn.doom(err)
 }
 
 // discardedBecause returns the reply to an EXEC that was refused with an error.

@@ -10,8 +10,9 @@ import (
 	"kahuna/internal/redis/resp"
 )
 
-// An error of a command usually leaves the rest of its transaction in effect. Any error of LOCKASSERT ends the
-// transaction instead. Otherwise a malformed token or a missing permission would let the writes commit without their fence.
+// In MULTI and scripts, an error of a command leaves the rest of the transaction in effect. Any error of LOCKASSERT ends the
+// transaction instead, even a READONLY one. Otherwise a malformed token or a missing permission would let the writes commit
+// without their fence.
 
 const assertCommand = "LOCKASSERT"
 
@@ -30,11 +31,8 @@ func (t *sessionTxn) noteFailedAssertion(reply string) {
 	if t.multi != nil {
 		t.multi.broken = true
 	}
-	if transientError.MatchString(reply) {
-		reply = doomedReply(reply)
-	}
 	if t.interactive != nil {
-		t.doomed = cmp.Or(t.doomed, reply)
+		t.doomed = cmp.Or(t.doomed, conflictReply(reply), reply)
 	}
 }
 

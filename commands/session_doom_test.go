@@ -6,10 +6,11 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/redis/script"
 )
 
-// Each case sends a command between a debit and COMMIT, in one pipeline with the latter.
-func TestRefusedCommandDoomsTheTransaction(t *testing.T) {
+// Each case sends a command that fails between a debit and COMMIT.
+func TestErrorDoomsTheTransaction(t *testing.T) {
 	const rolledBack, committed = "-ERR the transaction was rolled back: nothing was changed", ":"
 	large := strings.Repeat("x", 2000)
 	for _, tc := range []struct {
@@ -32,10 +33,27 @@ func TestRefusedCommandDoomsTheTransaction(t *testing.T) {
 		{line: "SET a:" + large + " 1", want: rolledBack},
 		{line: "INCRBY a:to", want: rolledBack},
 		{line: "LOCKASSERT a:lock 1", want: "-NOTHELD "},
-		{line: "LPUSH a:from x", want: committed},
-		{line: "INCRBY a:to x", want: committed},
-		{line: "EVAL \"return redis.error_reply('ERR amount too large')\" 0", want: committed},
-		{line: "BEGIN", want: committed},
+		{line: "LPUSH a:from x", want: rolledBack},
+		{line: "INCRBY a:to x", want: rolledBack},
+		{line: "SEQGET a:none x", want: rolledBack},
+		{line: "BEGIN", want: rolledBack},
+		{line: "MULTI", want: rolledBack},
+		{line: "EXEC", want: rolledBack},
+		{line: "WATCH a:from", want: rolledBack},
+		{line: "SUBSCRIBE news", want: rolledBack},
+		{line: "AUTH nobody x", want: rolledBack},
+		{line: "CONFIG SET no-such-setting 1", want: rolledBack},
+		{line: "EVAL \"return (\" 0", want: rolledBack},
+		{line: "EVAL \"error('boom')\" 0", want: rolledBack},
+		{line: "EVAL \"return redis.pcall('lpush','a:from','x')\" 0", want: rolledBack},
+		{line: "EVAL \"return redis.call('incr','a:to')\" 0", fail: router.ErrTryAgain, want: "-CONFLICT "},
+		{line: "EVAL \"return redis.error_reply('ERR over quota')\" 0", want: rolledBack},
+		{line: "EVAL \"return redis.error_reply('CONFLICT over quota')\" 0", want: rolledBack},
+		{line: "EVAL \"return redis.error_reply('TRYAGAIN over quota')\" 0", want: rolledBack},
+		{line: "EVAL \"return redis.error_reply('UNCERTAIN over quota')\" 0", want: rolledBack},
+		{line: "EVALSHA " + script.SHA("return 1") + " 0", want: rolledBack},
+		{line: "EVALSHA " + script.SHA("return 1") + " 0", begin: "READONLY", want: committed},
+		{line: "LLEN a:from", begin: "READONLY", want: committed},
 		{line: "INCR other", begin: "READONLY", want: committed},
 		{line: "GET a:to", begin: "READONLY", fail: router.ErrClusterDown, want: committed},
 	} {
@@ -69,5 +87,56 @@ func TestRefusalBelongsToTheTransactionAroundIt(t *testing.T) {
 	c.send(begin, write, refused, commit, refused, begin, write, commit, refused)
 	if got := c.do(t, "GET a"); got != "$1\r\n1\r\n" {
 		t.Errorf("the counter is %q, want only the increment of the second transaction", got)
+	}
+}
+
+// Each case is one pipeline between BEGIN with a write, and COMMIT.
+func TestRepliesThatDecideTheCommit(t *testing.T) {
+	const incr = "return redis.call('incr', KEYS[1])"
+	const failsOnce = "if redis.call('incr', KEYS[1]) == 1 then return redis.error_reply(ARGV[1]) end"
+	bySHA := func(key string) []string { return []string{"EVALSHA", script.SHA(incr), "1", key} }
+	eval := func(source string, args ...string) []string { return append([]string{"EVAL", source, "1"}, args...) }
+	load := []string{"SCRIPT", "LOAD", incr}
+	for name, tc := range map[string]struct {
+		commands [][]string
+		commits  bool
+	}{
+		"nil reply":                  {[][]string{{"SET", "written", "again", "NX"}}, true},
+		"caught error":               {[][]string{eval("redis.pcall('lpush', KEYS[1], 1)", "written")}, true},
+		"caught error in an array":   {[][]string{eval("return {redis.pcall('lpush', KEYS[1], 1)}", "written")}, true},
+		"error without a reply":      {[][]string{{"CLIENT", "REPLY", "SKIP"}, {"LPUSH", "written", "x"}}, false},
+		"unknown command":            {[][]string{{"NOSUCH"}}, false},
+		"NOSCRIPT and EVAL":          {[][]string{bySHA("n"), eval(incr, "n")}, true},
+		"NOSCRIPT, load and EVALSHA": {[][]string{bySHA("n"), load, bySHA("n")}, true},
+		"digest in upper case":       {[][]string{{"EVALSHA", strings.ToUpper(script.SHA(incr)), "1", "n"}, eval(incr, "n")}, true},
+		"NOSCRIPT and load":          {[][]string{bySHA("n"), load}, false},
+		"NOSCRIPT and other script":  {[][]string{bySHA("n"), eval("return 1", "n")}, false},
+		"NOSCRIPT and other key":     {[][]string{bySHA("n"), eval(incr, "m")}, false},
+		"one of two repeated":        {[][]string{bySHA("n"), bySHA("m"), eval(incr, "n")}, false},
+		"script's own NOSCRIPT": {
+			[][]string{eval(failsOnce, "n", script.ErrNoScript.Error()), eval(failsOnce, "n", script.ErrNoScript.Error())}, false,
+		},
+	} {
+		c := newFixture(command.Limits{}).client(1, 2)
+		c.do(t, "BEGIN")
+		c.do(t, "SET written 1")
+		replies := c.send(append(tc.commands, []string{"COMMIT"})...)
+		if committed := c.do(t, "EXISTS written") == ":1\r\n"; committed != tc.commits {
+			t.Errorf("%s: committed is %v after %q", name, committed, replies)
+		}
+	}
+}
+
+func TestMissingScriptsAreBounded(t *testing.T) {
+	c := newFixture(command.Limits{}).client(1, 2)
+	c.do(t, "BEGIN")
+	for i := range missingScriptsMax + 1 {
+		if got := c.do(t, "PING"); got != "+PONG\r\n" {
+			t.Fatalf("after %d calls, PING returned %q", i, got)
+		}
+		c.send([]string{"EVALSHA", script.SHA("return 1"), "0", command.Itoa(int64(i))})
+	}
+	if got := c.do(t, "PING"); !strings.Contains(got, "rolled back") {
+		t.Errorf("beyond the limit, PING returned %q", got)
 	}
 }

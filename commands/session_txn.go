@@ -10,7 +10,6 @@ import (
 
 	"kahuna/commands/command"
 	"kahuna/internal/base/memory"
-	"kahuna/internal/cluster/router"
 	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/resp"
@@ -31,6 +30,10 @@ type sessionTxn struct {
 	readOnly    bool             // of the interactive transaction
 	// doomed is the reply to all further commands of an interactive transaction that cannot commit; see session_doom.go.
 	doomed string
+	// missingScripts has the calls that got NOSCRIPT in the interactive transaction, and have not been repeated.
+	missingScripts map[scriptCall]struct{}
+	// inStep is set while runInteractive executes a command and writes its reply.
+	inStep bool
 	// beginFailed is set while the commands of a failed BEGIN are refused; see session_failedbegin.go.
 	beginFailed bool
 	// inputWait is how long the session then waits for the rest of the pipeline.
@@ -355,6 +358,7 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	t.s.flush(x)
 	offset, proto, sent := x.w.Len(), x.w.Proto(), len(t.s.pubsub.outbox)
 	held, audited := t.s.Memory.Held(), len(t.s.audit.pending)
+	t.inStep = true
 	err := t.reserveStep(x, r)
 	if err == nil {
 		err = t.exact.repeat(func() error {
@@ -372,10 +376,9 @@ func (t *sessionTxn) runInteractive(x *execution, r *command.Request) {
 	if err != nil && isAssertion(x.args) {
 		t.noteFailedAssertion(command.ErrorText(err))
 	}
-	if errors.Is(err, router.ErrFault) {
-		t.doom(command.ErrorText(err))
-	}
 	t.s.complete(x, r, offset, err)
+	t.inStep = false
+	t.noteStep(r.Row, x.args, x.w.Bytes()[offset:], err)
 	t.s.sendIfDue(x)
 }
 
@@ -403,7 +406,7 @@ func (t *sessionTxn) retain(bytes int) {
 // releaseEnded releases the memory of a transaction that has ended.
 func (t *sessionTxn) releaseEnded() {
 	if t.multi == nil && t.interactive == nil {
-		t.doomed = ""
+		t.doomed, t.missingScripts = "", nil
 		t.s.audit.recordPending(0, false, nil) // COMMIT has recorded what it committed
 		t.s.Memory.Account.Set(memory.Transaction, 0)
 	}

@@ -19,10 +19,11 @@ func runReserve(ctx context.Context, pool *client.Pool, args []string) error {
 		return fmt.Errorf("%q is not a number of pieces", count)
 	}
 	return pool.Txn(ctx, func(tx *client.Tx) error {
-		_, err := tx.Set(ctx, "reserved/"+article+"/"+order, count, client.IfRevision(0))
-		if errors.Is(err, client.ErrCondition) {
-			return nil // already reserved
-		} else if err != nil {
+		key := "reserved/" + article + "/" + order
+		if _, err := tx.Get(ctx, key); !errors.Is(err, client.ErrNotFound) {
+			return err // nil if it is already reserved
+		}
+		if _, err := tx.Set(ctx, key, count); err != nil {
 			return err
 		}
 		left, err := tx.Do(ctx, "DECRBY", "stock/"+article, count)

@@ -38,7 +38,7 @@ func goAssertion(t *testing.T, s *framework.Server, pool *kahuna.Pool) {
 		t.Errorf("the fenced deletion returned %v", err)
 	}
 	for i, want := range []error{nil, kahuna.ErrLost, kahuna.ErrLost} {
-		err := pool.TxnWith(ctx, kahuna.TxnOptions{Timeout: time.Minute, ContinueOnError: true}, func(tx *kahuna.Tx) error {
+		err := pool.TxnWith(ctx, patientTxn, func(tx *kahuna.Tx) error {
 			tx.Do(ctx, "INCR", "n")
 			tx.AssertHeld(ctx, "l", hold.Token())
 			if i == 1 {

@@ -67,7 +67,7 @@ func TestCommandsThatArriveWhileBeginFailsAreRefused(t *testing.T) {
 func TestNestedOrPausedBeginStopsNothing(t *testing.T) {
 	simulate(t, configWith(t), 1, func(s *simulated) {
 		c := s.dial(0)
-		c.try("BEGIN", "BEGIN", "INCR k", "COMMIT")
+		c.try("BEGIN", "BEGIN", "INCR k", "COMMIT", "INCR k") // The error dooms only the transaction around it.
 		c.try("MULTI", "BEGIN", "EXEC", "INCR k")
 		c.want(3, "CLIENT PAUSE 100", "BEGIN", "INCR k", "COMMIT", "GET k")
 	})

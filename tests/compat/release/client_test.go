@@ -176,7 +176,7 @@ var _ = client.Options{GetPassword: func(context.Context) (string, error) { retu
 
 // What release 1.6.0 added.
 var (
-	_ = client.TxnOptions{Pessimistic: true, Timeout: time.Second, ContinueOnError: true}
+	_ = client.TxnOptions{Pessimistic: true, Timeout: time.Second}
 
 	_ interface {
 		TxnWith(context.Context, client.TxnOptions, func(*client.Tx) error) error
