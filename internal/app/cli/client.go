@@ -91,7 +91,7 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action action
 			}
 			in := newInvocation(parsed)
 			in.args, in.rest = args, rest
-			return in.hintLogin(action(in))
+			return in.hintLogin(in.hintVersion(action(in)))
 		},
 	}
 }

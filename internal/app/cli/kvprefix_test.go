@@ -66,13 +66,12 @@ func (s *script) serve(t *testing.T, c net.Conn) {
 
 func TestPrefixDeletion(t *testing.T) {
 	const (
-		plainList = "KPREFIX p KEYSONLY LIMIT 1000"
-		list      = plainList + " META"
-		lastPage  = "*2\r\n$-1\r\n*1\r\n+pz"
+		list      = "KPREFIX p KEYSONLY META LIMIT 1000"
+		lastPage  = "*2\r\n$-1\r\n*1\r\n%1\r\n+key\r\n+pz"
 		slow      = callTimeoutDefault - time.Millisecond
 		uncertain = "deleting 7 keys, and possibly up to 1 more"
 	)
-	firstPage := fmt.Sprintf("*2\r\n+pa\r\n*%d%s", batchKeysMax, strings.Repeat("\r\n+pa", batchKeysMax))
+	firstPage := fmt.Sprintf("*2\r\n+pa\r\n*%d%s", batchKeysMax, strings.Repeat("\r\n%1\r\n+key\r\n+pa", batchKeysMax))
 	on := func(request, reply string) step { return step{request: request, reply: reply} }
 	now, pageOne := on("TIMESTAMP", ":9"), on(list+" ASOF 9", firstPage)
 	listed := func(more ...step) []step {
@@ -86,14 +85,13 @@ func TestPrefixDeletion(t *testing.T) {
 		code  int
 		says  string
 	}{
-		"healthy":      {steps: listed(first, last)},
-		"slow batches": {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
-		"election":     {steps: listed(first, on("DEL pz", clusterDown), last)},
-		"no TIMESTAMP": {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
-		"no META":      {steps: []step{now, on(pageOne.request, "-ERR syntax"), on(plainList+" ASOF 9", firstPage), on(plainList+" ASOF 9 AFTER pa", lastPage), first, last}},
-		"collected": {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(plainList+" ASOF 9 AFTER pa", "-ERR collected"),
-			on(plainList+" AFTER pa", lastPage), first, last}},
-		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(plainList+" ASOF 9", "-ERR too long"), on(plainList, "-ERR too long")}, exit.Refused, "too long"},
+		"healthy":        {steps: listed(first, last)},
+		"slow batches":   {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
+		"election":       {steps: listed(first, on("DEL pz", clusterDown), last)},
+		"no TIMESTAMP":   {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
+		"collected":      {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(list+" AFTER pa", lastPage), first, last}},
+		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(list, "-ERR too long")}, exit.Refused, "too long"},
+		"bare names":     {[]step{now, on(pageOne.request, "*2\r\n$-1\r\n*1\r\n+pz")}, exit.Fatal, "malformed"},
 		"late reply":     {listed(first, step{"DEL pz", ":1", slow + 2*time.Millisecond}), exit.Uncertain, uncertain},
 		"lost reply":     {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
 		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
@@ -186,5 +184,25 @@ func TestPrefixCommands(t *testing.T) {
 		if code != x.code || out != x.out || code == 0 && log != "" {
 			t.Errorf("%q: exit %d, printed %q, logged %q; want %d, %q", x.line, code, out, log, x.code, x.out)
 		}
+	}
+}
+
+func TestOldServerIsNamed(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const list, refusal = "KPREFIX p KEYSONLY META LIMIT 1000", "-ERR syntax error"
+	server := &script{steps: []step{{request: "TIMESTAMP", reply: ":9"}, {request: list + " ASOF 9", reply: refusal}, {request: list, reply: refusal}}}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer l.Close()
+	serving.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			serving.Go(func() { server.serve(t, c) })
+		}
+	})
+	if code, _, log := command(nil, "kv", "del", "--prefix", "p", "--addr", l.Addr().String()); code != exit.Refused || !strings.Contains(log, remote.VersionAdvice) {
+		t.Errorf("exit %d, logged %q", code, log)
 	}
 }

@@ -142,3 +142,13 @@ func clientFailure(err error) error {
 	}
 	return err
 }
+
+// hintVersion names the oldest supported release if the server has not understood a request that the subcommand has built.
+func (c *invocation) hintVersion(err error) error {
+	refusal, replied := errors.AsType[*client.ServerError](err)
+	builtRequest := c.Command.Name != "cli" && c.Command.Name != "import"
+	if replied && builtRequest && refusal.Text == "ERR syntax error" {
+		return fmt.Errorf("%w (%s)", err, remote.VersionAdvice)
+	}
+	return err
+}

@@ -1,7 +1,6 @@
 package kvcopy
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -63,21 +62,20 @@ func (im *importer) findExisting(ctx context.Context, at op.Timestamp, batch []*
 func (im *importer) compareExisting(ctx context.Context, at op.Timestamp, entries []sized) error {
 	var p pipeline
 	for _, e := range entries {
-		p.add(e.entry, []string{"KGET", e.Key, "META"}, []string{"PEXPIRETIME", e.Key}, []string{"TYPE", e.Key})
+		p.add(e.entry, []string{"KGET", e.Key, "META"}, []string{"PEXPIRETIME", e.Key})
 	}
 	replies, err := im.read(ctx, p)
 	if err != nil {
 		return err
 	}
 	for i, e := range entries {
-		s, err := parseStored(e.Key, at, &replies[3*i])
+		s, err := parseStored(e.Key, at, &replies[2*i])
 		if err != nil {
 			return err
 		}
 		if s != nil {
 			s.at = max(at, s.written) // The version is current at that time.
-			s.expireAt = max(replies[3*i+1].Int, 0)
-			s.kind = cmp.Or(s.kind, kvfile.Type(replies[3*i+2].Text))
+			s.expireAt = max(replies[2*i+1].Int, 0)
 		}
 		if s == nil || s.written != e.compared {
 			if err := im.decideKey(ctx, e.entry, at, s); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
@@ -137,7 +138,7 @@ func TestExportReadsEachKeyOnce(t *testing.T) {
 }
 
 // An export from listings equals one that reads each key, after any history.
-func TestExportWithoutMeta(t *testing.T) {
+func TestExportOfUnreadKeys(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	f := start(t)
 	r, lease := rand.New(rand.NewPCG(1, 125)), f.do("LEASE GRANT 600000")
@@ -162,9 +163,9 @@ func TestExportWithoutMeta(t *testing.T) {
 			if i < round && r.IntN(2) == 0 {
 				o.DeletedBy = times[round]
 			}
-			f.withoutMeta = false
+			f.refusesPages = false
 			got, report := f.export(o)
-			f.withoutMeta = true
+			f.refusesPages = true
 			var want string
 			var wantReport ExportReport
 			reads := f.count("KGET", func() { want, wantReport = f.export(o) })
@@ -238,7 +239,16 @@ func TestTypesOfCollections(t *testing.T) {
 	f.has("", content)
 
 	f.server.Options.User, f.server.Options.Password = "", ""
-	f.untyped = true
-	f.has("", content)
 	f.imports(ImportOptions{}, content, counts{Unchanged: 4})
+
+	f.old = true
+	f.staysUnchanged(func() {
+		if _, err := f.tryImport(ImportOptions{}, content); !strings.Contains(fmt.Sprint(err), remote.VersionAdvice) {
+			t.Errorf("the import into an old server returns %v", err)
+		}
+	})
+	var out strings.Builder
+	if _, err := Export(t.Context(), ExportOptions{Server: f.server, At: f.now()}, &out); err == nil || strings.Contains(out.String(), "-end") {
+		t.Errorf("the export from an old server returns %v, and writes %q", err, &out)
+	}
 }

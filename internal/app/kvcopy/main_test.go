@@ -36,10 +36,10 @@ type fixture struct {
 	mu sync.Mutex
 	// before is called with each request of the code under test. If it returns true, the reply is lost.
 	before func(request string) (loseReply bool)
-	// untyped hides the type in the replies to KGET META, which a server of 1.9.0 lacks.
-	untyped bool
-	// withoutMeta makes the server refuse KPREFIX META, as it does below cluster version 10.
-	withoutMeta bool
+	// old makes the server refuse KPREFIX META and omit the type in the replies to KGET META, as one before 1.10.0 does.
+	old bool
+	// refusesPages replaces the reply to KPREFIX META by the error for a page that is too large.
+	refusesPages bool
 
 	// diffs and divided are what the last import has reported.
 	diffs   string
@@ -75,25 +75,35 @@ type disturbedConn struct {
 	net.Conn
 	f         *fixture
 	loseReply bool
+	// refused is set if Read has to return the error of fixture.refusesPages.
+	refused bool
 }
 
 func (c *disturbedConn) Write(b []byte) (int, error) {
 	c.f.mu.Lock()
 	c.loseReply = c.f.before != nil && c.f.before(string(b))
 	c.f.mu.Unlock()
-	if c.f.withoutMeta && bytes.Contains(b, []byte("\nKPREFIX\r")) {
+	c.refused = c.f.refusesPages && bytes.Contains(b, []byte("\nKPREFIX\r")) && bytes.Contains(b, []byte("\nMETA\r"))
+	if c.refused {
+		return len(b), nil
+	}
+	if c.f.old && bytes.Contains(b, []byte("\nKPREFIX\r")) {
 		b = bytes.ReplaceAll(b, []byte("\nMETA\r"), []byte("\nXXXX\r"))
 	}
 	return c.Conn.Write(b)
 }
 
 func (c *disturbedConn) Read(b []byte) (int, error) {
+	if c.refused {
+		c.refused = false
+		return copy(b, "-ERR reply too large\r\n"), nil
+	}
 	n, err := c.Conn.Read(b)
 	if c.loseReply {
 		c.Close()
 		return 0, io.ErrUnexpectedEOF
 	}
-	if c.f.untyped {
+	if c.f.old {
 		copy(b, bytes.ReplaceAll(b[:n], []byte("\ntype\r"), []byte("\nxxxx\r")))
 	}
 	return n, err

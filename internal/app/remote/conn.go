@@ -17,6 +17,9 @@ import (
 // during a restart. It is short, because the usual cause is a wrong address.
 const UnreachableTimeout = 3 * time.Second
 
+// VersionAdvice completes the error for a server that lacks a command, an option or a field.
+const VersionAdvice = "this command needs a Kahuna server of 1.10.0 or later"
+
 // Server says how to reach the cluster.
 type Server struct {
 	Options client.Options
