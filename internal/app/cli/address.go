@@ -90,8 +90,8 @@ func parseHosts(list string) (addrs []string, err error) {
 		if _, err := netip.ParseAddr(host); err == nil || hostName.MatchString(host) {
 			addr = net.JoinHostPort(host, defaultClientPort)
 		}
-		_, port, _ := net.SplitHostPort(addr)
-		if _, err := net.LookupPort("tcp", port); err != nil || port == "" {
+		host, port, _ := net.SplitHostPort(addr) // An empty host would select this machine.
+		if _, err := net.LookupPort("tcp", port); err != nil || port == "" || host == "" {
 			return nil, fmt.Errorf("%q is not HOST, HOST:PORT or a redis:// URL", addr)
 		}
 		addrs = append(addrs, addr)

@@ -26,7 +26,7 @@ func TestParseAddresses(t *testing.T) {
 		}
 	}
 	for _, list := range []string{
-		"6379", "h:", "h:99999", "ann:hunter2@h", "http://ann:hunter2@h", "redis://ann:hunter2", "redis://:hunter2@", "redis://:hunter2%@h",
+		"6379", ":6379", "redis://:hunter2@:6379", "h:", "h:99999", "ann:hunter2@h", "http://ann:hunter2@h", "redis://ann:hunter2", "redis://:hunter2@", "redis://:hunter2%@h",
 		"redis://h/hunter2", "redis://h?password=hunter2", "redis://:hunter2@a,rediss://:hunter2@b",
 	} {
 		if _, _, err := parseAddresses(list); err == nil || strings.Contains(err.Error(), "hunter2") {

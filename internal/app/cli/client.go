@@ -91,6 +91,9 @@ func clientCommand(name, arguments, text string, flags []cli.Flag, action action
 			}
 			in := newInvocation(parsed)
 			in.args, in.rest = args, rest
+			if err := in.checkEmptyFlags(); err != nil {
+				return err
+			}
 			return in.hintLogin(in.hintVersion(action(in)))
 		},
 	}

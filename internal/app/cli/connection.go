@@ -72,10 +72,8 @@ func (c *invocation) getenv(name string) string {
 // clientVariable reports whether an environment variable belongs to a client flag or is one that
 // kahuna lock or kahuna lease sets for its command.
 func clientVariable(name string) bool {
-	if strings.HasPrefix(name, config.EnvPrefix+"LOCK_") || name == "KAHUNA_LEASE_ID" || name == "KAHUNA_LEASE_TTL_MS" {
-		return true
-	}
-	flags := append(flagNames(append(clientFlags(), importSourceFlags()...)), "allow-unencrypted", "spread")
+	flags := append(flagNames(append(clientFlags(), importSourceFlags()...)), "allow-unencrypted", "spread",
+		"lock-name", "lock-token", "lock-owner", "lock-ttl-ms", "lock-holds", "lock-helper", "lease-id", "lease-ttl-ms")
 	return slices.ContainsFunc(flags, func(flag string) bool {
 		return config.EnvName(flag) == name
 	})
@@ -112,6 +110,9 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	o.Addrs, url, err = parseAddresses(c.option("addr"))
 	if err != nil {
 		return o, usage(fmt.Errorf("--addr: %w", err))
+	}
+	if err := c.checkEmptyVariables(url); err != nil {
+		return o, err
 	}
 	o.User, o.Password, err = c.credentials(url)
 	if err != nil {

@@ -179,8 +179,8 @@ func TestSecretsComeFromPipes(t *testing.T) {
 }
 
 func TestUnknownVariableIsLogged(t *testing.T) {
-	p := spawn(t, t.TempDir(), "KAHUNA_ADDR=h:1", "KAHUNA_TLS_CA=x", "KAHUNA_LOCK_NAME=x", "KAHUNA_LISTNE=:1") // the first are for clients
-	if line := p.await("ignoring unknown environment variable"); line["variable"] != "KAHUNA_LISTNE" {
+	p := spawn(t, t.TempDir(), "KAHUNA_ADDR=h:1", "KAHUNA_TLS_CA=x", "KAHUNA_LOCK_NAME=x", "KAHUNA_IMAGE=x") // the first are for clients
+	if line := p.await("ignoring unknown environment variable"); line["variable"] != "KAHUNA_IMAGE" {
 		t.Errorf("logged %v", line)
 	}
 	p.signal(syscall.SIGTERM)

@@ -42,7 +42,7 @@ func serverCommand() *cli.Command {
 }
 
 func (c *invocation) configSources() config.Sources {
-	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: reread.File, MemoryBytes: defaultBudget()}
+	return config.Sources{Flag: given(c.Context), Environ: c.environ, ReadFile: reread.File, MemoryBytes: defaultBudget(), Unknown: c.unknownVariables()}
 }
 
 // unknownVariables returns the environment variables with Kahuna's prefix that neither the server nor a client uses.
@@ -69,11 +69,7 @@ func runServer(c *invocation) error {
 		_, err := fmt.Fprint(c.out, serverHelp, config.FlagHelp())
 		return err
 	}
-	load := func() (*config.Config, error) {
-		sources := c.configSources()
-		sources.Unknown = c.unknownVariables()
-		return config.Load(sources)
-	}
+	load := func() (*config.Config, error) { return config.Load(c.configSources()) }
 	cfg, err := load()
 	if err != nil {
 		return exit.With(exit.Config, err)

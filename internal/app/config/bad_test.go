@@ -110,7 +110,7 @@ tls-ca-cert-file = "ca.pem"
 backup-encryption-key = "short"
 `
 	want := []string{"k.toml:1:", "k.toml:6:", "k.toml:2: busy-poll: unknown setting; remove it", "k.toml:7: block-cache-bytes: unknown setting; remove it",
-		"k.toml:8: changes-recent-bytes: unknown setting; remove it", "no port uses TLS", "backup-encryption-key has 5 bytes", "KAHUNA_REQUIREPAS is unknown"}
+		"k.toml:8: changes-recent-bytes: unknown setting; remove it", "no port uses TLS", "backup-encryption-key has 5 bytes", "KAHUNA_REQUIREPAS is unknown", "KAHUNA_LISTNE is unknown"}
 	for _, lineEnd := range []string{"\n", "\r\n"} {
 		from := given(map[string]string{"config": "k.toml"}, nil, strings.ReplaceAll(file, "\n", lineEnd))
 		from.Unknown = []string{"KAHUNA_REQUIREPAS", "KAHUNA_LISTNE"}

@@ -25,7 +25,7 @@ type Sources struct {
 	FileWins bool
 	// Ignore selects settings that keep their defaults, so that their files are not read. It may be nil.
 	Ignore func(Setting) bool
-	// Unknown has the results of UnknownEnv that no other program uses. Load refuses those that resemble a missing secret.
+	// Unknown has the results of UnknownEnv that no other program uses. Load refuses those that resemble a setting.
 	Unknown []string
 }
 
@@ -46,7 +46,7 @@ func Load(from Sources) (*Config, error) {
 		if c.MemoryBytes > 0 {
 			c.scale(settings)
 		}
-		wrong = append(wrong, c.validate(), c.misspelledSecrets(from.Unknown))
+		wrong = append(wrong, c.validate(), nearMisses(from.Unknown))
 	}
 	if err := errors.Join(wrong...); err != nil {
 		return nil, err
@@ -94,19 +94,6 @@ func (c *Config) read(settings []Setting, from Sources) (wrong []error, err erro
 		}
 	}
 	return wrong, nil
-}
-
-// misspelledSecrets returns an error for each unknown variable whose name is close to that of a secret that is not set.
-func (c *Config) misspelledSecrets(variables []string) error {
-	var wrong []error
-	for _, name := range variables {
-		near := Closest(name[len(EnvPrefix):])
-		if s, known := ByKey()[near]; known && s.Secret() && !c.Given(s.Key) {
-			wrong = append(wrong, fmt.Errorf("the environment variable %s is unknown, so the node would run without %s; did you mean %s?",
-				name, s.Key, EnvName(near)))
-		}
-	}
-	return errors.Join(wrong...)
 }
 
 func (c *Config) noteGiven(key string, a assignment) {

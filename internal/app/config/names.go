@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -78,12 +79,30 @@ func EnvName(key string) string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
 }
 
-// serviceLink matches the variables that Kubernetes sets for each service, if the service's name
-// begins with kahuna.
-var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)=|_PORT=(tcp|udp)://|_PORT_\d+_(TCP|UDP)(_ADDR|_PORT|_PROTO)?=`)
+// serviceLink matches the entries of the environment that Kubernetes sets for a service, and Docker for a
+// link, if its name begins with kahuna. Some have the name of a setting, so only their values tell them apart.
+var serviceLink = regexp.MustCompile(`^[^=]*_(` +
+	`SERVICE_(HOST|PORT(_\w+)?)=|PORT=(tcp|udp|sctp)://|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?=|` +
+	`NAME=/[^/]+/[^/]+$|ENV_[^=]+=)`) // only Docker
 
-// UnknownEnv returns the variables in environ that have EnvPrefix but are not settings. They are
-// often typos, but other programs also create such variables, so they are not errors.
+// sharedWords are the hints that an application may use for its own connection, as in KAHUNA_PORT. A node that ignores
+// such a variable loses no data and no protection.
+var sharedWords = []string{"port", "name", "timeout"}
+
+// nearMisses returns an error for each unknown variable whose name is close to that of a setting. It does so even if
+// the setting is given, because the variable may be meant to override that value.
+func nearMisses(variables []string) error {
+	var wrong []error
+	for _, name := range variables {
+		key, _ := envKey(name)
+		if near := Closest(key); near != "" && !slices.Contains(sharedWords, key) {
+			wrong = append(wrong, fmt.Errorf("the environment variable %s is unknown; did you mean %s? Correct or unset it", name, EnvName(near)))
+		}
+	}
+	return errors.Join(wrong...)
+}
+
+// UnknownEnv returns the variables in environ that have EnvPrefix but are neither settings nor service links.
 func UnknownEnv(environ []string) []string {
 	known := ByKey()
 	var unknown []string

@@ -35,6 +35,8 @@ const referenceHead = `# Configuration
 Every setting is a flag (--clients-max 500), an environment variable (KAHUNA_CLIENTS_MAX=500) and a
 line in the TOML file that --config names (clients-max = 500). Flags override the environment, which
 overrides the file. An empty variable counts as unset, and an unknown key in the file is an error.
+So is an unknown KAHUNA_ variable whose name resembles a setting. The server ignores the variables of the
+subcommands, of Kubernetes services and of Docker links, and warns of any other, including KAHUNA_PORT, KAHUNA_NAME and KAHUNA_TIMEOUT.
 [config.example.toml](../../config.example.toml) is a file to start from. CONFIG SET changes
 [a few settings](commands.md) at run time.
 `
