@@ -47,7 +47,8 @@ func TestImport(t *testing.T) {
 	}
 	url := "redis://:s3cret@" + source
 	run(77, "source: NOAUTH", "redis://"+source)
-	run(64, "same database", "redis://"+s.Listen)
+	run(64, "kahuna kv export", "redis://"+s.Listen)
+	run(64, "same database", url, "--addr", url)
 	run(64, "must name one database", url, "--db", "3")
 
 	// This is what an interrupted import leaves.

@@ -280,9 +280,10 @@ func TestSubcommandsLeaveABadFirstAddress(t *testing.T) {
 	since := run("cli TIMESTAMP")
 	holds := "KAHUNA_LOCK_TOKEN=" + run("cli LOCK x me 600000") + " " + run("cli LOCK y me 600000")
 	run("kv set old v")
+	emptyRedis := stubNode{info: infoRefused, reply: "*2\r\n+0\r\n*0"}.listen(t, func(bool) {})
 	for i, line := range []string{"kv set k v", "kv set fenced v --if-held", "kv watch old --count 1 --since " + since,
 		"kv del --prefix none", "seq next s", "cli INCR n", "backup -",
-		"import redis://" + good + "/1 --db 0"} {
+		"import redis://" + emptyRedis + "/1 --db 0"} {
 		bad := stubNode{frozen: true}.listen(t, func(bool) { t.Errorf("%s: the frozen node has got the request", line) })
 		t.Run(strings.Fields(line)[0], func(t *testing.T) {
 			if i > 0 {

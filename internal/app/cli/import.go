@@ -29,6 +29,7 @@ const importDescription = `Copies strings, hashes, lists, sets, sorted sets and 
 Valkey server at the URL into the Kahuna server at --addr. Given a node of a cluster, it copies all masters.
 Each key replaces the key of the same name, so an import can be run again. Keys that Kahuna cannot hold,
 such as those of other types, are skipped and counted, and fail the import unless --allow-skipped is given.
+To copy from another Kahuna, use kahuna kv export and kahuna kv import.
 
 Without /DB, every database is copied into the one with the same number. With /DB, only that one is
 copied, into --db if given.
@@ -180,7 +181,7 @@ func importKeys(c *invocation) error {
 	case err == nil || errors.Is(err, importer.ErrIncomplete):
 		return cmp.Or(c.print(importSummary(r), map[string]any{"copied": r.Copied, "elements": r.Elements, "skipped": r.Skipped,
 			"failed": r.Failed, "unstable": r.Unstable, "warnings": r.Warnings, "cluster-node": r.ClusterNode, "slots": r.Slots}), err)
-	case errors.Is(err, importer.ErrSameServer):
+	case errors.Is(err, importer.ErrSameServer) || errors.Is(err, importer.ErrKahunaSource):
 		return usage(err)
 	case errors.Is(err, importer.ErrEviction):
 		return err

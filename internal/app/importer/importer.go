@@ -53,6 +53,9 @@ type Options struct {
 var (
 	// ErrSameServer is returned if an import would replace the keys that it reads.
 	ErrSameServer = errors.New("the source and the target are the same database; check the URL and --addr")
+	// ErrKahunaSource is returned if the source is a Kahuna server.
+	ErrKahunaSource = errors.New("the source is a Kahuna server, and this command would omit its sequences and make its leased keys permanent; " +
+		"copy each database with: kahuna kv export --addr SOURCE | kahuna kv import --addr TARGET -")
 	// ErrIncomplete is returned if an import has reached its end without an exact copy of some
 	// keys. The report has the reasons.
 	ErrIncomplete = errors.New("the import is incomplete")
@@ -119,6 +122,9 @@ func (p *pass) checkServers(ctx context.Context, seed *source) error {
 	if _, err := seed.send(ctx); err != nil {
 		return err
 	}
+	if seed.info.isKahuna() {
+		return ErrKahunaSource
+	}
 	target := newTarget(p.o.Target, p.o.Target.DB, p.o.Timeout)
 	defer target.Close()
 	replies, err := target.send(ctx, []string{"INFO"})
@@ -126,8 +132,8 @@ func (p *pass) checkServers(ctx context.Context, seed *source) error {
 		return err
 	}
 	to := parseInfo(replies...) // It is empty if the user may not run INFO.
-	same := func(field string) bool { return to[field] != "" && to[field] == seed.info[field] }
-	sameServer := same("run_id") || same("cluster_id") || seed.client.Addr() == target.Client.Addr()
+	sameProcess := to["run_id"] != "" && to["run_id"] == seed.info["run_id"]
+	sameServer := sameProcess || seed.client.Addr() == target.Client.Addr()
 	if sameServer && p.o.Source.DB == p.o.Target.DB {
 		return ErrSameServer
 	}

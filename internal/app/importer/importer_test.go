@@ -124,6 +124,11 @@ func TestImportFails(t *testing.T) {
 		},
 		"not connected to its master": func(s, _ *fakeServer) { s.info = linkDown },
 		"so it may lack keys":         func(s, _ *fakeServer) { inScan(s, func() { s.info = linkDown }) },
+		"is a Kahuna server":          func(s, _ *fakeServer) { s.info = "kahuna_version:1.10.0\r\n" },
+		"kahuna kv export": func(s, _ *fakeServer) {
+			on(s, "HELLO 2 REPLYTIME", bulks("cluster-state", "ok"))
+			denyInfo(s)
+		},
 		"only INFO shows": func(s, _ *fakeServer) {
 			on(s, "HELLO", bulks("role", "replica"))
 			denyInfo(s)

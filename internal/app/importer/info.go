@@ -10,8 +10,8 @@ import (
 	"kahuna/client"
 )
 
-// info holds the fields of a server's INFO. If the user may not run INFO, it has only the mode and the
-// role, from HELLO.
+// info holds the fields of a server's INFO. If the user may not run INFO, it has only a few fields
+// of HELLO.
 type info map[string]string
 
 // Values of info.mode.
@@ -39,16 +39,25 @@ func parseInfo(replies ...client.Reply) info {
 	return fields
 }
 
-// parseHello parses a reply to HELLO, which every user may send since Redis 6.
-func parseHello(reply client.Reply) info {
+// helloCommands replace infoCommands for a user without INFO. Every user may send HELLO since Redis 6, and only Kahuna
+// accepts REPLYTIME.
+var helloCommands = [][]string{{"HELLO", "2"}, {"HELLO", "2", "REPLYTIME"}}
+
+// parseHello parses the replies to helloCommands.
+func parseHello(replies ...client.Reply) info {
 	fields := info{"denied": "1"}
-	for _, name := range []string{"mode", "role"} {
-		if value := reply.Field(name); value != nil {
-			fields[name] = value.Text
+	for _, reply := range replies {
+		for _, name := range []string{"mode", "role", "cluster-state"} {
+			if value := reply.Field(name); value != nil {
+				fields[name] = value.Text
+			}
 		}
 	}
 	return fields
 }
+
+// isKahuna reports whether the server is Kahuna.
+func (i info) isKahuna() bool { return i["kahuna_version"] != "" || i["cluster-state"] != "" }
 
 // denied reports whether the fields come from HELLO.
 func (i info) denied() bool { return i["denied"] != "" }

@@ -162,10 +162,10 @@ func (s *source) readInfo(ctx context.Context) (info, error) {
 	if len(fields) > 0 {
 		return fields, nil
 	}
-	if replies, err = s.pipeline(ctx, []string{"HELLO", "2"}); err != nil {
+	if replies, err = s.pipeline(ctx, helloCommands...); err != nil {
 		return nil, err
 	}
-	return parseHello(replies[0]), nil
+	return parseHello(replies...), nil
 }
 
 // checkScanned returns an error if the scans of the databases dbs may have missed keys, because of an
