@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -81,16 +83,17 @@ func writeScript(t *testing.T, sh *docrun.Shell, name, body string) {
 	sh.Run("cat > " + name + " <<'END'\n#!/bin/sh\n" + body + "\nEND\nchmod +x " + name)
 }
 
-// TestDocumentedMove follows the procedure while the source changes. Files stand in for the replies of etcd and Consul.
+// TestDocumentedMove follows the procedure while the source changes. A file stands in for the reply of etcd or Consul.
 func TestDocumentedMove(t *testing.T) {
 	for _, source := range []string{"etcd", "consul"} {
 		t.Run(source, func(t *testing.T) {
 			_, sh := exportShell(t)
 			steps := docrun.Blocks(t, etcdPage, "Move a live tree", 3)
-			sh.Replace = []string{"etcdctl get --prefix app/ -w json", "cat source.json",
-				`curl -fsS "$CONSUL_HTTP_ADDR/v1/kv/app/?recurse&consistent"`, "cat source.json"}
+			sh.Replace = []string{"etcdctl get --prefix app/ -w json", "cat source.json"}
 			copyTree, verify := steps[0], steps[2]
 			if source == "consul" {
+				longtest.Need(t, "curl")
+				sh.Env = append(sh.Env, "CONSUL_HTTP_ADDR="+startConsul(t, filepath.Join(sh.Dir, "source.json")), "CONSUL_HTTP_TOKEN=all")
 				copyTree = steps[1]
 			}
 			sourceHas := func(pairs ...string) {
@@ -107,11 +110,38 @@ func TestDocumentedMove(t *testing.T) {
 			}
 			sh.Run(copyTree)
 			sh.Run(verify)
+			if source == "consul" {
+				for _, token := range []string{"unset CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN=some"} {
+					if out, err := sh.Try(token + "\n" + copyTree); err == nil {
+						t.Errorf("after %s, the copy succeeds: %s", token, out)
+					}
+				}
+			}
 			if got := sh.Run("kahuna kv list app/"); got != "app/a\t2\napp/c\t1\n" {
 				t.Errorf("the copy has %q", got)
 			}
 		})
 	}
+}
+
+// startConsul returns the URL of a server with Consul's rules for tokens. The token "all" gets the content of a file,
+// and the token "some" and anonymous requests get one key.
+func startConsul(t *testing.T, file string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.Header.Get("X-Consul-Token") {
+		case "all":
+			http.ServeFile(w, r, file)
+		case "some":
+			w.Header().Set("X-Consul-Results-Filtered-By-ACLs", "true")
+			fallthrough
+		case "":
+			w.Write(peerReply("consul", []string{"app/a", "2"}))
+		default:
+			http.Error(w, "ACL not found", http.StatusForbidden)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
 }
 
 // peerReply returns the listing of etcd or Consul for pairs of keys and values. It adds a key on a lease or a session.

@@ -6,6 +6,13 @@ import (
 	"strings"
 )
 
+// The flags with which Consul's API marks the keys of its locks and semaphores. Only they identify such a key in the
+// output of consul kv export, which has no sessions.
+const (
+	consulLockFlags      = 0x2ddccbc058a50c18
+	consulSemaphoreFlags = 0xe0f69a2baa414de0
+)
+
 // addConsulKey adds an element of an array that consul kv import reads, such as the output of consul kv export or of
 // Consul's HTTP API. Like Consul, it ignores the case of the members' names, and takes null or no value as empty.
 func (p *parser) addConsulKey(o *object) error {
@@ -24,7 +31,7 @@ func (p *parser) addConsulKey(o *object) error {
 	if o.has("value") {
 		r.Value = o.takeBase64("value")
 	}
-	flagged := o.takeNonzero("flags")
+	flags := o.takeNumber("flags")
 	session, _ := o.take("session")
 	// Equal names from several namespaces of Consul Enterprise fail as duplicates.
 	for _, name := range []string{"namespace", "partition", "createindex", "modifyindex", "lockindex"} {
@@ -33,11 +40,11 @@ func (p *parser) addConsulKey(o *object) error {
 	if err := o.finish(); err != nil {
 		return err
 	}
-	if session.text != "" {
+	if session.text != "" || flags == consulLockFlags || flags == consulSemaphoreFlags {
 		p.file.Leased.Add(r.Key)
 		return nil
 	}
-	if flagged {
+	if flags != 0 {
 		p.file.Flagged.Add(r.Key)
 	}
 	return p.file.add(r)

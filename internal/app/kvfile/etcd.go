@@ -20,7 +20,7 @@ func (p *parser) parseEtcdKeys() error {
 			r.Value = o.takeBase64("value")
 			hasValue = true
 		}
-		leased := o.takeNonzero("lease")
+		leased := o.takeNumber("lease") != 0
 		for _, name := range []string{"create_revision", "mod_revision", "version"} {
 			o.take(name)
 		}
@@ -50,8 +50,8 @@ func checkEtcdReply(reply *object) error {
 	if more, found := reply.take("more"); found && more.kind != 'f' {
 		reply.failf(`etcd's reply has "more", so it lacks some keys; run etcdctl without --limit`)
 	}
-	if reply.takeNonzero("count") && !hasKeys {
-		reply.failf("etcd's reply has a count and no keys; run etcdctl without --count-only")
+	if reply.takeNumber("count") != 0 && !hasKeys {
+		reply.failf("etcd's reply has a count and no keys; export again with etcdctl get --prefix PREFIX -w json, and no filter")
 	}
 	return reply.finish()
 }

@@ -30,7 +30,7 @@ type File struct {
 	Keys, Sequences int
 	// Native is set for an export of Kahuna, and Incomplete if its end mark says that it lacks keys.
 	Native, Incomplete bool
-	// Leased counts etcd's keys on a lease and Consul's keys with a session, which have no records.
+	// Leased counts etcd's keys on a lease and Consul's keys of a session, a lock or a semaphore, which have no records.
 	Leased Tally
 	// Flagged counts Consul's keys whose flags are not 0. Their records lack the flags.
 	Flagged Tally

@@ -132,6 +132,9 @@ func TestFilesThatConsulImports(t *testing.T) {
 		`[{"key":"a","value":"MQ=="},{"key":"b/"}]`: 0,
 		`[{"LockIndex":0,"Key":"a","Flags":0,"Value":"MQ==","CreateIndex":5,"ModifyIndex":6},{"Key":"b/","Flags":0,"Value":null},` +
 			`{"Key":"leader","Flags":3,"Value":"MQ==","Session":"4ca8e74b"}]`: 1,
+		// consul kv export has no sessions, and jq rounds the flags.
+		`[{"key":"a","value":"MQ=="},{"key":"b/"},{"key":"job/.lock","flags":3304740253564472344},{"key":"rounded/.lock","flags":3304740253564472300},` +
+			`{"key":"pool/.lock","flags":16210313421097356768}]`: 3,
 	} {
 		if f, got := load(t, content); !slices.Equal(got, want) || f.Leased.Count != sessions || f.Flagged.Count != 0 {
 			t.Errorf("%s: got %+v, and %v with a session", content, got, f.Leased)
@@ -265,7 +268,7 @@ func TestInvalidFiles(t *testing.T) {
 		{export(element, `{"key":"a","type":"list","value":"2","expires":"2030-01-01T00:00:00Z"}`), `"expires" differs from line 2`},
 		{strings.Replace(etcdSample, `"count"`, `"more":true,"count"`, 1), "without --limit"},
 		{`{"header":{},"kvs":[{"key":"YQ=="}],"count":1}`, "without --keys-only"},
-		{`{"header":{},"count":1}`, "without --count-only"},
+		{`{"header":{},"count":1}`, "a count and no keys; export again"},
 		{`{"header":{},"deleted":1}`, `unexpected member "deleted"`},
 		{strings.Replace(etcdSample, "Yg==", "YQ==", 1), "has the same key"},
 		{`[{"key":"YQ==","mod_revision":2,"value":"YQ=="}]`, "a key of etcd"},

@@ -17,7 +17,7 @@ func (p *parser) parseExport(header *object) error {
 			return err
 		}
 		if _, isEnd := o.take(endMember); isEnd {
-			p.file.Incomplete = o.takeNonzero(missingMember)
+			p.file.Incomplete = o.takeNumber(missingMember) != 0
 			return o.finish()
 		}
 		if o.has(headerMember) {

@@ -75,18 +75,17 @@ func (o *object) takeBase64(name string) string {
 	return string(decoded)
 }
 
-// takeNonzero takes a number that may be missing, and reports whether it is not 0. It reads a float, because jq
-// rounds large integers.
-func (o *object) takeNonzero(name string) bool {
+// takeNumber takes a number, which is 0 if it is missing. It reads a float, because jq rounds large integers.
+func (o *object) takeNumber(name string) float64 {
 	m, found := o.take(name)
 	if !found {
-		return false
+		return 0
 	}
 	number, err := strconv.ParseFloat(m.text, 64)
 	if err != nil {
 		o.failf("%q is not a number", name)
 	}
-	return number != 0
+	return number
 }
 
 // finish returns the first problem. A member that no parser has taken is one, because it may be a misspelled
