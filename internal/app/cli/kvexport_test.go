@@ -14,6 +14,7 @@ import (
 	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/kvcopy"
+	"kahuna/internal/base/text"
 )
 
 // kvServer is a server for the tests of the kv subcommands.
@@ -55,14 +56,19 @@ func tempFile(t *testing.T, content string) string {
 	return path
 }
 
-// runUndo runs the command of a deletion's message in a shell that has no variables but env.
+// runUndo runs the first command of a message in sh, with no variables but env.
 func runUndo(t *testing.T, log string, wantCode int, env ...string) {
+	t.Helper()
+	runUndoIn(t, "sh", log, wantCode, env...)
+}
+
+func runUndoIn(t *testing.T, program, log string, wantCode int, env ...string) {
 	t.Helper()
 	_, rest, _ := strings.Cut(log, "run:\n")
 	line, _, _ := strings.Cut(rest, "\n")
-	shell := exec.Command("bash", "-c", `kahuna() { "$0" "$@"; }; `+line, os.Args[0])
+	shell := exec.Command(program, "-c", `kahuna() { "$0" "$@"; }; `+line, os.Args[0])
 	shell.Env = append(env, asProgram+"=1")
-	if out, err := shell.CombinedOutput(); shell.ProcessState.ExitCode() != wantCode {
+	if out, err := shell.CombinedOutput(); line == "" || shell.ProcessState.ExitCode() != wantCode {
 		t.Fatalf("%q: %v: %s", log, err, out)
 	}
 }
@@ -157,6 +163,80 @@ func TestUndo(t *testing.T) {
 	// The address comes from a variable, and the password from a file.
 	runUndo(t, s.expect("kv del --db 2 --user app --password-file "+tempFile(t, "s3cret")+" --prefix -- "+prefix, 0, "2\n", "--user app"), 0)
 	list("Pa\t1\nPb\tnewer\n")
+}
+
+func TestUndoOfAnyPrefix(t *testing.T) {
+	s := startKV(t)
+	var all []byte
+	for b := 1; b < 256; b++ {
+		all = append(all, byte(b))
+	}
+	run := func(args ...string) (out, log string) {
+		t.Helper()
+		code, out, log := command([]string{"KAHUNA_ADDR=" + s.addr}, args...)
+		if code != 0 || strings.ContainsFunc(log, func(r rune) bool { return r != '\n' && text.IsControl(r) }) {
+			t.Fatalf("%q: exit %d, logged %q", args, code, log)
+		}
+		return out, log
+	}
+	for _, shell := range []string{"sh", "bash"} {
+		for _, prefix := range []string{string(all), "a\t\n\n", "--"} {
+			run("cli", "--", "MSET", prefix+"a", "1", prefix+"b", "1")
+			want, _ := run("kv", "export")
+			restores := func(log string) {
+				t.Helper()
+				runUndoIn(t, shell, log, 0)
+				if got, _ := run("kv", "export"); got != want {
+					t.Fatalf("%s has run %q, and the server has\n%s", shell, log, got)
+				}
+			}
+			_, log := run("kv", "del", "--prefix", "--", prefix)
+			restores(log)
+			_, log = run("kv", "import", "--rename", "="+prefix, "--replace="+prefix, tempFile(t, exportHead+`{"key":"a","value":"2"}`+exportTail))
+			_, log, _ = strings.Cut(log, "whole tree")
+			restores(log)
+		}
+	}
+}
+
+func TestUndoOfAReplacement(t *testing.T) {
+	s := startKV(t)
+	s.output("cli MSET c/changed 1 c/extra 1 c/other 1 c-prod/db 1")
+	s.output("cli RPUSH c/list\x1b a")
+	file := tempFile(t, exportHead+`{"key":"c/changed","value":"2"}{"key":"c/new","value":"2"}`+exportTail)
+	s.expect("kv import --replace c "+file, exit.Refused, "", `"c-prod/db"`)
+	s.output("kv del c/other")
+	log := s.expect("kv import --replace c/ "+file, 0, "1 created, 1 changed, 2 deleted, 0 unchanged, 0 skipped\n", `deleted "c/extra"`+"\n"+`deleted "c/list\x1b"`)
+	if again := s.expect("kv import --replace c/ "+file, 0, "0 created, 0 changed, 0 deleted, 2 unchanged, 0 skipped\n", ""); again != "" {
+		t.Errorf("an import without changes logs %q", again)
+	}
+	runUndo(t, log, 0)
+	s.expect("kv list c/", 0, "c/changed\t2\nc/extra\t1\nc/list\x1b\ta\nc/new\t2\n", "")
+	_, log, _ = strings.Cut(log, "whole tree")
+	runUndo(t, log, 0)
+	s.expect("kv list c/", 0, "c/changed\t1\nc/extra\t1\nc/list\x1b\ta\n", "")
+}
+
+func TestSkippedStreamFailsTheImport(t *testing.T) {
+	s := startKV(t)
+	s.output("cli XADD q 1-1 f v")
+	file := tempFile(t, s.output("kv export"))
+	s.expect("kv import "+file, 0, "0 created, 0 changed, 1 unchanged, 0 skipped\n", "")
+	s.output("cli XADD q 2-1 f v")
+	const skipped = "0 created, 0 changed, 0 unchanged, 1 skipped\n"
+	s.expect("kv import "+file, exit.No, skipped, `skipped 1 stream whose key exists with another value (first: "q")`)
+	s.expect("kv import --if-missing "+file, 0, skipped, "because of --if-missing")
+	if code, out, _ := command([]string{"KAHUNA_ADDR=" + s.addr}, "kv", "import", "--diff", file); code != exit.No || !strings.Contains(out, `-entry ["2-1"`) {
+		t.Errorf("--diff exits with %d, and prints %q", code, out)
+	}
+}
+
+func TestImportRefusesKahuna(t *testing.T) {
+	s := startKV(t)
+	s.output("cli ACL SETUSER reader on >pw ~* +@read")
+	for _, login := range []string{"", "reader:pw@"} {
+		s.expect("import --db 1 redis://"+login+s.addr+"/0", exit.Usage, "", "kahuna kv export")
+	}
 }
 
 func TestUndoOfKeysThatDoNotComeBack(t *testing.T) {

@@ -23,8 +23,9 @@ const kvImportHelp = `FILE is the output of kahuna kv export, consul kv export o
 The command checks the whole file and the user's permissions, and then writes the keys that differ in one transaction.
 If they exceed 1 MiB, or about 3,000 small keys, it says so and writes them in batches, unless --replace or --base is given.
 It never lowers a sequence, and overwrites a key with a stream only with --replace.
+With --replace, standard error names the deleted keys, and shows the command that restores them from the history.
 After an error or an interruption, repeat the command. --timeout applies to each transaction.
-The exit code is 65 for an invalid file, and 1 if the file lacks keys, or a key was not written because it is on a lease.
+The exit code is 65 for an invalid file, and 1 if the file lacks keys, or a stream or a key on a lease was not written.
 
 EXAMPLES:
    kahuna kv import --replace config/ --diff config.jsonl                # review
@@ -36,7 +37,7 @@ var actions = map[kvcopy.Outcome]string{kvcopy.Created: "create", kvcopy.Changed
 func kvImportCommand(ifHeld cli.Flag) *cli.Command {
 	command := callCommand("import", "FILE", "write the keys of an export from Kahuna, Consul or etcd", 1, 1, kvImport,
 		&cli.StringFlag{Name: "replace", Usage: "also delete the keys under this `PREFIX` that the file lacks, except those on a lease"},
-		&cli.StringFlag{Name: "base", Usage: "change nothing and exit with 1 if a key to write or delete differs from the file `OLD`"},
+		&cli.StringFlag{Name: "base", Usage: "change nothing and exit with 1 if a key or sequence to write or delete differs from the file `OLD`"},
 		&cli.StringFlag{Name: "rename", Usage: "first replace a prefix in the names of both files, given as `FROM=TO`"},
 		&cli.BoolFlag{Name: "diff", Usage: "print the old and new values, change nothing, and exit with 1 if they differ"},
 		&cli.BoolFlag{Name: "dry-run", Usage: "print the keys that would be created, changed or deleted, and change nothing"},
@@ -77,13 +78,17 @@ func kvImport(c *session) error {
 		progress.clear()
 		fmt.Fprintf(c.log, "the import needs several transactions, so other clients see it in parts: %s\n", text.Escape(reason.Error()))
 	}
+	var deleted []string
 	o.Done = func(key string, outcome kvcopy.Outcome, diff string) error {
 		action := actions[outcome]
 		switch {
+		case diff != "":
+			return c.print(diff, map[string]any{"action": cmp.Or(action, "skip"), "key": key, "diff": diff})
+		case !o.DryRun && outcome == kvcopy.Deleted:
+			deleted = append(deleted, key)
+			return nil
 		case !o.DryRun || action == "":
 			return nil
-		case o.Diff:
-			return c.print(diff, map[string]any{"action": action, "key": key, "diff": diff})
 		}
 		return c.print(action+"\t"+escape.key(key), map[string]any{"action": action, "key": key})
 	}
@@ -91,6 +96,9 @@ func kvImport(c *session) error {
 	defer release()
 	report, err := kvcopy.Import(ctx, o, file)
 	progress.clear()
+	if o.Replace != "" && report.MayHaveWritten {
+		c.logReplacement(o.Replace, deleted, &report)
+	}
 	if err != nil {
 		return cmp.Or(explainImport(ctx, err, &report), out.Flush())
 	}
@@ -127,19 +135,21 @@ func printImportCounts(c *session, file *kvfile.File, r *kvcopy.ImportReport) er
 // judgeImport explains what a finished import has left out. It returns an error if the result falls short of the command.
 func judgeImport(c *session, file *kvfile.File, r *kvcopy.ImportReport) error {
 	c.logTally("dropped Consul's flags of %s", "key", file.Flagged)
-	c.logTally("skipped %s on a lease in etcd, or with a session in Consul", "key", file.Leased)
+	c.logTally("skipped %s on a lease in etcd, or of a session or lock in Consul", "key", file.Leased)
 	c.logTally("skipped %s whose expiry time has passed", "key", r.Keys[kvcopy.Expired])
 	if r.Unchecked && isPreview(c) {
 		fmt.Fprintln(c.log, "this user may not import, so the preview has checked no permission to write")
 	}
 	var failures []error
-	keptFormat := "skipped %s with another value, because only --replace overwrites a key with a stream"
-	if c.Bool("if-missing") {
-		keptFormat = "skipped %s with another value, because of --if-missing"
-	}
-	if kept := r.Keys[kvcopy.Kept]; kept.Count > 0 && c.Bool("strict") {
+	const keptFormat = "skipped %s with another value, because of --if-missing"
+	switch kept := r.Keys[kvcopy.Kept]; {
+	case kept.Count == 0:
+	case !c.Bool("if-missing"):
+		failures = append(failures, fmt.Errorf("%s; to overwrite a key with a stream, delete it first or use --replace",
+			describeTally("skipped %s whose key exists with another value", "stream", kept)))
+	case c.Bool("strict"):
 		failures = append(failures, fmt.Errorf("%s; import with --diff instead to see the values", describeTally(keptFormat, "existing key", kept)))
-	} else {
+	default:
 		c.logTally(keptFormat, "existing key", kept)
 	}
 	if leased := r.Keys[kvcopy.Leased]; leased.Count > 0 {

@@ -10,8 +10,10 @@ import (
 	"syscall"
 
 	"kahuna/client"
+	"kahuna/internal/app/kvcopy"
 	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
+	"kahuna/internal/op"
 )
 
 // openEnd is the time at which a printed command is run.
@@ -29,38 +31,69 @@ func (d *prefixDeletion) logLimits() {
 }
 
 // logUndo prints the command that restores what d has deleted.
-//
-// The snapshot of the listing alone would not do. Another client may write a key between the listing and its deletion, and a
-// deletion that stops early leaves keys that must not be set back. So the export takes the deletions between two
-// timestamps, and the import leaves alone the keys that exist again.
 func (d *prefixDeletion) logUndo() {
 	if d.listedAt == 0 {
 		return
 	}
-	// A batch with an unknown outcome may still commit, so the period then ends when the user runs the command.
+	if bounded := d.logUndoOfDeletion(d.prefix, d.listedAt, d.inDoubt); bounded && d.missed > 0 {
+		fmt.Fprintf(d.log, "%s of the listing had already gone; the command also restores those that another client has deleted\n", text.Count(int(d.missed), "key"))
+	}
+}
+
+// logReplacement names the keys that kv import --replace has deleted, and prints the commands that undo the import.
+func (c *session) logReplacement(prefix string, deleted []string, r *kvcopy.ImportReport) {
+	signal.Ignore(syscall.SIGPIPE) // See logLimits.
+	for _, key := range deleted {
+		fmt.Fprintf(c.log, "deleted %q\n", key)
+	}
+	if len(deleted) > 0 || r.InDoubt {
+		c.logUndoOfDeletion(prefix, r.Before, r.InDoubt)
+	}
+	if r.Keys[kvcopy.Changed].Count > 0 || r.InDoubt {
+		c.logPipeline("to set the whole tree back, which also discards all later writes to it", prefix, fmt.Sprint("--as-of ", uint64(r.Before)),
+			func(word string) string { return "--replace=" + word })
+	}
+}
+
+// logUndoOfDeletion prints the command that restores the keys which existed at a timestamp, and have been deleted since.
+// It reports whether the command has a fixed end.
+//
+// The snapshot alone would not do. Another client may write a key between the snapshot and its deletion, and a
+// deletion that stops early leaves keys that must not be set back. So the export takes the deletions between two
+// timestamps, and the import leaves alone the keys that exist again.
+func (c *session) logUndoOfDeletion(prefix string, since op.Timestamp, inDoubt bool) (bounded bool) {
+	// A transaction with an unknown outcome may still commit, so the period then ends when the user runs the command.
 	end, retention := openEnd, "the time of history-retention-ms (1d by default)"
-	if !d.inDoubt {
-		d.Timeout = min(d.Timeout, remote.UnreachableTimeout)
-		if now, err := d.timestamp(); err == nil {
+	if !inDoubt {
+		c.Timeout = min(c.Timeout, remote.UnreachableTimeout)
+		if now, err := c.timestamp(); err == nil {
 			end = fmt.Sprint(uint64(now))
-			retention = cmp.Or(d.retention(), retention)
+			retention = cmp.Or(c.retention(), retention)
 		}
 	}
-	kahuna, flags := d.repeatConnection()
-	prefix := text.ShellWord(d.prefix)
-	if strings.HasPrefix(d.prefix, "-") {
-		prefix = "-- " + prefix
-	}
-	fmt.Fprintf(d.log, "to undo the deletion, run:\n  %s kv export%s --as-of %d --deleted-by %s %s | %s kv import%s --if-missing --strict -\n",
-		kahuna, flags, d.listedAt, end, prefix, kahuna, flags)
-	if d.passwordIsLost() {
-		fmt.Fprintln(d.log, "the command lacks the password; export it as KAHUNA_PASSWORD first")
-	}
-	fmt.Fprintf(d.log, "the history keeps the keys for %s, unless it outgrows its share of the disk\n", retention)
+	c.logPipeline("to undo the deletion", prefix, fmt.Sprintf("--as-of %d --deleted-by %s", since, end),
+		func(string) string { return "--if-missing --strict" })
+	fmt.Fprintf(c.log, "the history keeps the keys for %s, unless it outgrows its share of the disk\n", retention)
 	if end == openEnd {
-		fmt.Fprintln(d.log, "the end of this deletion is unknown, so the command also restores the listed keys that other clients delete until you run it")
-	} else if d.missed > 0 {
-		fmt.Fprintf(d.log, "%s of the listing had already gone; the command also restores those that another client has deleted\n", text.Count(int(d.missed), "key"))
+		fmt.Fprintln(c.log, "the end of this deletion is unknown, so the command also restores the listed keys that other clients delete until you run it")
+	}
+	return end != openEnd
+}
+
+// logPipeline prints a command line for any POSIX shell that exports a prefix and imports the result. importFlags gets
+// the prefix as a word of that line.
+func (c *session) logPipeline(purpose, prefix, exportFlags string, importFlags func(word string) string) {
+	kahuna, flags := c.repeatConnection()
+	setUp, word := "", text.ShellWord(prefix)
+	if strings.HasSuffix(prefix, "\n") { // No word on one line can end with a line feed in every shell.
+		setUp, word = "kahuna_prefix="+text.ShellWord(prefix+".")+"; ", `"${kahuna_prefix%.}"`
+	}
+	if strings.HasPrefix(prefix, "-") {
+		exportFlags += " --"
+	}
+	fmt.Fprintf(c.log, "%s, run:\n  %s%s kv export%s %s %s | %s kv import%s %s -\n", purpose, setUp, kahuna, flags, exportFlags, word, kahuna, flags, importFlags(word))
+	if c.passwordIsLost() {
+		fmt.Fprintln(c.log, "the command lacks the password; export it as KAHUNA_PASSWORD first")
 	}
 }
 

@@ -2,7 +2,9 @@ package kvcopy
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
@@ -94,6 +96,10 @@ func (im *importer) decideKey(ctx context.Context, e *entry, at op.Timestamp, ex
 		return err
 	}
 	im.decide(e, now, existing, equal)
+	if e.outcome == Deleted && !strings.HasPrefix(e.Key, im.tree.own) {
+		return InvalidError{fmt.Errorf("--replace %.200q would delete this key, although all keys of the file lie under %.200q; "+
+			"replace that prefix, or delete the other keys first with kahuna kv del", im.Replace, im.tree.own)}
+	}
 	asInBase := true
 	if im.base != nil && e.outcome.writes() {
 		base := im.base[e.Key]
@@ -102,7 +108,7 @@ func (im *importer) decideKey(ctx context.Context, e *entry, at op.Timestamp, ex
 		}
 		asInBase, err = im.equal(ctx, base, existing)
 	}
-	if err == nil && im.Diff && e.outcome.writes() {
+	if err == nil && im.showsDiff(e) {
 		e.diff, err = im.diffKey(ctx, e, existing)
 	}
 	if err != nil {
@@ -113,6 +119,12 @@ func (im *importer) decideKey(ctx context.Context, e *entry, at op.Timestamp, ex
 		e.compared = existing.written
 	}
 	return nil
+}
+
+// showsDiff reports whether the import passes a diff for e to Done. That includes a key which it should write and cannot.
+func (im *importer) showsDiff(e *entry) bool {
+	refused := !im.IfMissing && (e.outcome == Kept || e.outcome == Leased)
+	return im.Diff && (e.outcome.writes() || refused)
 }
 
 // decide sets the outcome of e. equal says whether existing has the same type, value and expiry time. now is the
@@ -181,7 +193,9 @@ func (im *importer) decideSequence(e *entry, reply *client.Reply) (err error) {
 	if err != nil {
 		return InvalidError{err}
 	}
-	if im.Diff && e.outcome.writes() {
+	// An advance alone reverts no setting.
+	e.drifted = im.Base != nil && e.outcome.writes() && !sameSettings(have, &want) && !sameSettings(have, im.baseSequences[e.Key])
+	if im.showsDiff(e) {
 		e.diff = diffSequence(e.Key, want, have)
 	}
 	return nil

@@ -27,7 +27,8 @@ func TestExportReadsOneTimestamp(t *testing.T) {
 	f.do("KSET lost 1 NOREV")
 	f.do("XADD x 1-0 f v")
 	f.once("KPREFIX", func() {
-		f.do("MSET a 2 b 2 leased 2 lost 2")
+		f.do("MSET a 2 b 2 leased 2")
+		f.do("SET lost 2") // The old value would stay readable until the intent of an MSET is resolved.
 		f.do("DEL h x")
 	})
 	got, report := f.export(ExportOptions{})

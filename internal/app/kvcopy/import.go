@@ -8,6 +8,7 @@ import (
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/app/remote"
 	"kahuna/internal/base/text"
+	"kahuna/internal/op"
 )
 
 // Outcome is what an import does with a key of the file.
@@ -43,7 +44,7 @@ type ImportOptions struct {
 	IfMissing bool
 	// Replace, unless it is empty, is the prefix whose keys become equal to the file. It must cover all keys of the file.
 	Replace string
-	// Base, unless it is nil, has what each key must be before the import writes it.
+	// Base, unless it is nil, has what each key, and the settings of each sequence, must be before the import writes it.
 	Base   *kvfile.File
 	Fences []Fence
 	// Done is called for each key once its outcome is final. Its error ends the import.
@@ -61,6 +62,8 @@ type ImportReport struct {
 	Keys [outcomes]kvfile.Tally
 	// MayHaveWritten is false only if it is certain that the import has changed nothing.
 	MayHaveWritten bool
+	// Before is a timestamp shortly before the first commit that may have happened, or 0.
+	Before op.Timestamp
 	// InDoubt is set if the import has ended without the result of its last commit.
 	InDoubt bool
 	// Unchecked is set if the import has not checked the permission to write in advance.
@@ -92,8 +95,10 @@ type importer struct {
 	file         *kvfile.File
 	report       ImportReport
 	budget       *budget
-	// base has the keys of Base, and tree is nil unless the import replaces a prefix.
-	base map[string]*entry
+	// base and baseSequences have the keys and the sequences of Base.
+	base          map[string]*entry
+	baseSequences map[string]*op.SeqState
+	// tree is nil unless the import replaces a prefix.
 	tree *tree
 	// probes says whether checkPermission applies, and is nil before its first call.
 	probes        *bool
@@ -148,9 +153,11 @@ func (im *importer) loadBase(context.Context) error {
 	if im.Base == nil {
 		return nil
 	}
-	im.base = map[string]*entry{}
+	im.base, im.baseSequences = map[string]*entry{}, map[string]*op.SeqState{}
 	return eachEntry(im.Base, func(e *entry) error {
-		if e.Type != kvfile.Sequence {
+		if e.Type == kvfile.Sequence {
+			im.baseSequences[e.Key] = new(parseSequence(e.Element))
+		} else {
 			im.base[e.Key] = e
 		}
 		return nil

@@ -85,6 +85,16 @@ func position(s op.SeqState) int64 {
 	return before
 }
 
+// sameSettings reports whether two sequences agree in the settings that a command can change. A nil sequence does not exist.
+func sameSettings(a, b *op.SeqState) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	settings := a.SeqSettings
+	settings.Start = b.Start
+	return settings == b.SeqSettings
+}
+
 // sequenceCommands returns the commands that give a sequence the settings of want, and advance it to want unless it is
 // further. have is nil if the sequence does not exist. No command can change the start of one that does.
 func sequenceCommands(name string, want op.SeqState, have *op.SeqState) ([][]string, error) {
@@ -118,9 +128,7 @@ func sequenceCommands(name string, want op.SeqState, have *op.SeqState) ([][]str
 	if !advances {
 		set = nil
 	}
-	kept := want.SeqSettings
-	kept.Start = have.Start
-	if kept == have.SeqSettings {
+	if sameSettings(have, &want) {
 		return set, nil
 	}
 	// The bounds must include the last value after each command, so a sequence skips a first value at its bound.

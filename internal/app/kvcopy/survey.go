@@ -33,6 +33,7 @@ func (im *importer) survey(ctx context.Context) error {
 	if err != nil || im.tree == nil {
 		return err
 	}
+	im.tree.own = im.tree.ownPrefix()
 	known := len(im.tree.entries)
 	if _, err := im.tree.refresh(ctx, im.conn.Read); err != nil {
 		return err

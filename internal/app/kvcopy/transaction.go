@@ -1,6 +1,7 @@
 package kvcopy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -66,7 +67,8 @@ func (im *importer) attempt(ctx context.Context, mode string, t transaction) err
 	if err != nil {
 		return err
 	}
-	wrote, err := t.plan(ctx, op.Timestamp(replies[0].Int))
+	began := op.Timestamp(replies[0].Int)
+	wrote, err := t.plan(ctx, began)
 	if err != nil {
 		return err
 	}
@@ -74,12 +76,14 @@ func (im *importer) attempt(ctx context.Context, mode string, t transaction) err
 		_, err := im.conn.Client.Do(ctx, "ROLLBACK")
 		return err
 	}
-	_, err = im.conn.Client.Do(ctx, "COMMIT")
+	committed, err := im.conn.Client.Do(ctx, "COMMIT")
 	switch {
 	case err == nil:
 		im.report.MayHaveWritten = true
+		im.report.Before = cmp.Or(im.report.Before, op.Timestamp(committed.Int)-1)
 	case client.Uncertain(err):
 		im.report.MayHaveWritten, im.report.InDoubt = true, true
+		im.report.Before = cmp.Or(im.report.Before, began)
 		t.inDoubt()
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kahuna/client"
 	"kahuna/internal/app/kvfile"
@@ -16,7 +17,9 @@ import (
 // The transaction lists the prefix, so it commits only if no key there has changed since. It need not compare a key
 // again whose listed version the import has compared before. That keeps it short, and so it seldom conflicts.
 type tree struct {
-	prefix  string
+	prefix string
+	// own is the prefix of the keys that the import may delete; see ownPrefix.
+	own     string
 	entries []*entry
 	// keys has the entries other than sequences.
 	keys map[string]*entry
@@ -29,6 +32,27 @@ func (t *tree) add(e *entry) {
 	if e.Type != kvfile.Sequence {
 		t.keys[e.Key] = e
 	}
+}
+
+// separators end the levels of a name.
+const separators = "/:."
+
+// ownPrefix returns the prefix of the tree that the keys of the file form. That is longer than t.prefix if t.prefix ends
+// inside a level, and all keys complete that level in the same way. The other names under t.prefix then belong to
+// neighbouring trees, as config-prod/db does for the prefix config and a file with keys under config/.
+func (t *tree) ownPrefix() string {
+	if strings.ContainsAny(t.prefix[len(t.prefix)-1:], separators) {
+		return t.prefix
+	}
+	own := ""
+	for key := range t.keys {
+		end := strings.IndexAny(key[len(t.prefix):], separators)
+		if end < 0 || !strings.HasPrefix(key, own) {
+			return t.prefix
+		}
+		own = key[:len(t.prefix)+end+1]
+	}
+	return own
 }
 
 // refresh lists the prefix, and adds an entry for each further key. It returns the entries whose comparison is outdated.

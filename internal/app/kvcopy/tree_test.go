@@ -38,6 +38,53 @@ func TestReplace(t *testing.T) {
 	f.staysUnchanged(func() { f.imports(ImportOptions{Replace: "c/"}, content, counts{Unchanged: 3, Expired: 1}) })
 }
 
+func TestReplaceSparesNeighbours(t *testing.T) {
+	f := start(t)
+	for _, x := range []struct {
+		prefix, keys, other string
+		refused             bool
+	}{
+		{"config", "config/a config/b/c", "config-prod/db", true},
+		{"config", "config/a", "config", true},
+		{"con", "config/a", "control/a", true},
+		{"user", "user:1 user:2", "users:1", true},
+		{"config", "config/a/a", "config/b", false},
+		{"config/", "config/a/a", "config/b/a", false},
+		{"config", "config/a config-test/a", "config-prod/db", false},
+		{"flag", "flag1 flag2", "flag3", false},
+	} {
+		f.do("FLUSHDB")
+		f.do("SET %s 1", x.other)
+		var lines []string
+		for key := range strings.FieldsSeq(x.keys) {
+			lines = append(lines, str(key, "1"))
+		}
+		for _, dryRun := range []bool{true, false} {
+			if _, err := f.tryImport(ImportOptions{Replace: x.prefix, DryRun: dryRun}, file(lines...)); errors.As(err, new(InvalidError)) != x.refused {
+				t.Errorf("%+v: got %v", x, err)
+			}
+		}
+		if stays := f.do("EXISTS %s", x.other) == "1"; stays != x.refused {
+			t.Errorf("%+v: the other key stays: %t", x, stays)
+		}
+	}
+
+	f.once("COMMIT", func() { f.do("SET late-prod/db 1") })
+	if _, err := f.tryImport(ImportOptions{Replace: "late"}, file(str("late/a", "1"))); !errors.As(err, new(InvalidError)) {
+		t.Errorf("with a neighbour that appears during the import, got %v", err)
+	}
+}
+
+func TestReplaceReportsATimeBeforeALostCommit(t *testing.T) {
+	f := start(t)
+	f.do("SET c/old 1")
+	f.before = func(request string) bool { return strings.Contains(request, "\nCOMMIT\r") }
+	report, err := f.tryImport(ImportOptions{Replace: "c/"}, file(str("c/new", "1")))
+	if got, _ := f.export(ExportOptions{At: report.Before}); err != nil || report.Keys[Deleted].First != "c/old" || got != file(str("c/old", "1")) {
+		t.Errorf("got %+v, %v, and before it\n%s", report, err, got)
+	}
+}
+
 // Whenever another client writes before the commit, the prefix equals the file afterwards.
 func TestReplaceBesideAnotherWriter(t *testing.T) {
 	f := start(t)
@@ -128,6 +175,43 @@ func TestBaseWithoutReplace(t *testing.T) {
 	f.do("SET a 1")
 	f.imports(ImportOptions{Base: base}, content, counts{Changed: 1})
 	f.has("", file(str("a", "2"), str("b", "1")))
+}
+
+func TestBaseOfASequence(t *testing.T) {
+	f := start(t)
+	sequence := func(highest, last int) string {
+		return file(fmt.Sprintf(`{"key":"n","type":"sequence","start":"1","step":"1","min":"1","max":"%d","cycle":"true","last":"%d"}`, highest, last))
+	}
+	old := sequence(50, 5)
+	for _, x := range []struct {
+		manual, base, content string
+		drifts                bool
+	}{
+		{"SEQALTER n NOCYCLE", old, old, true},
+		{"SEQALTER n STEP 2", old, sequence(99, 5), true},
+		{"SEQDEL n", old, old, true},
+		{"SEQNEXT n", file(), sequence(99, 5), true},
+		{"SEQNEXT n", old, sequence(99, 5), false},
+		{"SEQALTER n MAX 99", old, sequence(99, 20), false},
+		{"SEQDEL n", file(), old, false},
+	} {
+		for _, moment := range []string{"CONFIG", "COMMIT"} {
+			if moment == "COMMIT" && x.content == old {
+				continue // The import writes nothing.
+			}
+			f.do("SEQDEL n")
+			f.imports(ImportOptions{}, old, counts{Created: 1})
+			if moment == "CONFIG" {
+				f.do("%s", x.manual)
+			} else if x.base == old {
+				f.once(moment, func() { f.do("%s", x.manual) })
+			}
+			report, err := f.tryImport(ImportOptions{Base: f.load(x.base)}, x.content)
+			if drifted := errors.As(err, new(DriftError)); drifted != x.drifts || report.MayHaveWritten == x.drifts {
+				t.Errorf("%+v before %s: got %+v, %v", x, moment, report, err)
+			}
+		}
+	}
 }
 
 func TestDiff(t *testing.T) {

@@ -60,7 +60,8 @@ func List(names []string) string {
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-// ShellWord returns s as one word of a command line that is printed for the user to run.
+// ShellWord returns s as one word of a command line that is printed for the user to run. The word has no control
+// characters. Every POSIX shell reads it as s, except that a final line feed needs POSIX.1-2024, which dash 0.5.12 lacks.
 func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
@@ -68,16 +69,18 @@ func ShellWord(s string) string {
 	if Escape(s) == s {
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
-	// Only dollar-single-quotes have escapes. An octal escape has a fixed length, and does not depend on the locale.
-	word := []byte("$'")
-	for _, b := range []byte(s) {
-		if b < ' ' || b > '~' || strings.IndexByte(`\'!`, b) >= 0 {
-			word = fmt.Appendf(word, `\%03o`, b)
+	// An octal escape of printf has a fixed length, and does not depend on the locale. The shell would remove final line
+	// feeds from the output.
+	body := strings.TrimRight(s, "\n")
+	var format []byte
+	for _, b := range []byte(body) {
+		if b < ' ' || b > '~' || strings.IndexByte(`\'!%-`, b) >= 0 {
+			format = fmt.Appendf(format, `\%03o`, b)
 		} else {
-			word = append(word, b)
+			format = append(format, b)
 		}
 	}
-	return string(word) + "'"
+	return `"$(printf '` + string(format) + `')"` + strings.Repeat(`$'\n'`, len(s)-len(body))
 }
 
 // Wrap breaks text into lines of at most columns bytes. It does not break a word.
