@@ -197,7 +197,7 @@ var unloggedKinds = []op.Kind{
 }
 
 // introduced has the versions of the kinds that need no MinVersion any more, but that older recordings lack.
-var introduced = map[op.Kind]op.ClusterVersion{op.KindGuard: op.V9}
+var introduced = map[op.Kind]op.ClusterVersion{op.KindGuard: op.V9, op.KindStringLength: op.V10, op.KindStringRange: op.V10}
 
 // loggedKinds returns the kinds that a log can contain at a cluster version.
 func loggedKinds(v op.ClusterVersion) (kinds []op.Kind) {
