@@ -50,3 +50,19 @@ func TestShippedCommandsAreLimitedByTheirSteps(t *testing.T) {
 		})
 	}
 }
+
+// Until it has caught up, a node may lack a setting such as the skip of new sequences.
+func TestUnconfirmedNodeDeclinesShippedCommands(t *testing.T) {
+	r := newFixture(command.Limits{})
+	l := commandLine{args: [][]byte{[]byte("SEQNEXT"), []byte("s")}}
+	l.row, _ = r.Table.Resolve(l.args)
+	shipment := r.client(1, 2).s.encodeShipment(resp.RESP2, true, l)
+	r.usersCheck = newUsersCheck(time.Second)
+	if r.Execute(t.Context(), shipment) != nil {
+		t.Error("the node accepts the command before the check")
+	}
+	r.ConfirmUsers(false)
+	if r.Execute(t.Context(), shipment) == nil {
+		t.Error("the node declines the command after the check")
+	}
+}

@@ -196,9 +196,10 @@ func (k *kahunaNode) load(ctx context.Context, chain archive.Chain, o backup.Loa
 	h := k.handler.Load()
 	done.SequenceSkip = h.SequenceSkip.Load()
 	done.NeedsPassword = h.Auth().CheckPassword() != nil
-	done.Open = h.Auth().Users.Default().User().Open()
+	user := h.Auth().Users.Default().User()
+	done.Open = user.Open()
 	// The peer port of a starting node listens before the node knows its users.
-	return done, k.node.Identity().SetProtected(!done.Open)
+	return done, k.node.Identity().SetProtected(!done.Open || !user.Unrestricted())
 }
 
 var errInterrupted = errors.New("interrupted; the temporary files were removed")

@@ -73,6 +73,23 @@ func TestSkipAppliesToLaterSequences(t *testing.T) {
 	})
 }
 
+// A joining node can have the cluster state before the settings, and may queue commands without the skip meanwhile.
+func TestCommandQueuedWithoutTheSkipIsRefused(t *testing.T) {
+	simulate(t, configWith(t, "request-timeout-ms", "60000"), 3, func(s *simulated) {
+		s.missChange("SET k v")
+		if err := s.servers[0].settings.Set(s.t.Context(), sequenceSkipSetting, "100"); err != nil {
+			t.Fatal(err)
+		}
+		c := s.dial(2)
+		defer c.Close()
+		c.do("MULTI", "SEQNEXT s")
+		if got := s.pendingReply(c, "EXEC"); got == "1" {
+			t.Error("the sequence has not skipped")
+		}
+		s.expect(0, "101", "SEQNEXT s")
+	})
+}
+
 func TestSkipsAddUpWithoutOverflow(t *testing.T) {
 	if got := addSequenceSkip("2", math.MaxUint64-1); got != strconv.FormatUint(math.MaxUint64, 10) {
 		t.Errorf("the sum is %s", got)
@@ -98,5 +115,10 @@ func TestRestoredClusterRequiresAPassword(t *testing.T) {
 			t.Errorf("after the password was removed, the restore returned %+v", done)
 		}
 		s.expect(2, "value", "GET k")
+
+		s.expect(2, "OK", "ACL SETUSER default -acl")
+		if s.restore(3, s.backUp(2), backup.LoadOptions{}); !s.Nodes[3].Identity().Protected() {
+			t.Error("with a restricted default user, the peer port is open")
+		}
 	})
 }
