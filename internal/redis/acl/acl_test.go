@@ -65,6 +65,7 @@ func TestInvalidRules(t *testing.T) {
 		want  error
 	}{
 		{"nosuch", errSyntax}, {"+nosuch", errUnknown}, {"-select|0", errUnknown}, {"+@nosuch", errUnknown}, {"+config|nosuch", errUnknown},
+		{"-shutdown", errUnknownDenial}, {"-config|rewrite", errUnknownDenial}, {"(~a -shutdown)", errUnknownDenial}, {"-@nosuch", errUnknown},
 		{"+config|get|x", errSubArg}, {"+get|", errSyntax}, {"%X~a", errSyntax}, {"%~a", errSyntax}, {"%RR~a", errSyntax},
 		{"~* ~a", errAllKeys}, {"&* &a", errAllChans}, {"#00", errDigest}, {"#" + strings.Repeat("G", 64), errDigest}, {"<nosuch", errNoPassword},
 		{"~a\tb", errSyntax}, {"&a\x00", errSyntax}, {"((~a)", errSyntax}, {"(~a) +get)", errSyntax},

@@ -84,12 +84,15 @@ func (s *selector) allow(c *Catalog, what string) error {
 }
 
 func (s *selector) deny(c *Catalog, what string) error {
-	id, ok := c.byName[what]
-	if !ok {
-		return errUnknown
+	if id, ok := c.byName[what]; ok {
+		s.setWhole(c, id, false)
+		return nil
 	}
-	s.setWhole(c, id, false)
-	return nil
+	name, _, _ := cutLast(what)
+	if id, ok := c.byName[name]; ok && !c.all[id].container {
+		return errUnknown // A first argument cannot be denied.
+	}
+	return errUnknownDenial
 }
 
 // cutLast splits at the last '|'.

@@ -22,6 +22,11 @@ var (
 	errSubArg     = errors.New("Allowing first-arg of a subcommand is not supported")
 )
 
+// errUnknownDenial is errUnknown for a rule such as -shutdown. To ignore that rule would leave its author with a user who
+// can do the same harm with Kahuna's own commands.
+var errUnknownDenial = fmt.Errorf("%w; if it is a Redis command that Kahuna lacks, remove the rule, "+
+	"and add -@admin to deny Kahuna's own administrative commands, such as NODE LEAVE", errUnknown)
+
 // RulesBytesMax limits the text of one user's rules.
 const RulesBytesMax = 64 << 10
 
@@ -185,7 +190,7 @@ func (s *selector) prefixedRule(c *Catalog, rule string, lenient bool) error {
 		return s.channelRule(rule[1:])
 	case '+', '-':
 		err := s.commandRule(c, rule[0] == '+', rule[1:])
-		if err == errUnknown && (lenient || c.ignores(rule[1:])) {
+		if errors.Is(err, errUnknown) && (lenient || c.ignores(rule[1:])) {
 			return nil
 		}
 		return err
