@@ -1,5 +1,5 @@
 # Three nodes on one machine, on the ports 6379, 6479 and 6579 of 127.0.0.1, with consoles on 6382,
-# 6482 and 6582. Keep both secrets for later starts, for example in deploy/.env.
+# 6482 and 6582. Keep both secrets for later starts, for example in deploy/.env with mode 0600.
 #
 #   export KAHUNA_PASSWORD=$(openssl rand -hex 16) CLUSTER_SECRET=$(openssl rand -hex 32)
 #   docker compose -f deploy/compose.yaml up --build --wait

@@ -83,6 +83,17 @@ func checkSendable(args []string) error {
 	return nil
 }
 
+// checkPasswordRules refuses the rule ">" of ACL SETUSER. It adds the empty password, and is what remains of ">$(cat FILE)"
+// if the file is unreadable.
+func checkPasswordRules(args []string) error {
+	setsUser := len(args) > 3 && strings.EqualFold(args[0], "ACL") && strings.EqualFold(args[1], "SETUSER")
+	isEmptyPassword := func(rule string) bool { return strings.TrimRight(rule, "\r\n") == ">" }
+	if setsUser && slices.ContainsFunc(args[3:], isEmptyPassword) {
+		return errors.New(`the rule ">" would add an empty password; nothing was changed. Check the file or variable that holds the password`)
+	}
+	return nil
+}
+
 // worksOnData reports whether a command works on the cluster's data, so that any node may serve it. The other commands
 // inspect or administer the node that they reach, which an operator needs most while that node is cut off.
 func worksOnData(args []string) bool {
@@ -120,6 +131,9 @@ func send(c *invocation) error {
 			return err
 		}
 		c.args = append(c.args, last)
+	}
+	if err := checkPasswordRules(c.args); err != nil {
+		return usage(err)
 	}
 	open := newSession
 	if worksOnData(c.args) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -61,6 +62,9 @@ func TestSend(t *testing.T) {
 		{"--json", exit.Usage, "", "COMMAND [ARGUMENT...] is missing"},
 		{"--jsno PING", exit.Usage, "", "did you mean --json?"},
 		{"PING --timeout 0s", exit.Usage, "", "must be positive"},
+		{"acl setuser jobs on > +@all", exit.Usage, "", "empty password"},
+		{"ACL USERS", 0, "default\n", ""},
+		{"RPUSH quoted a >", 0, "2\n", ""},
 		{"CONFIG SET requirepass secret", 0, "OK\n", ""},
 		{"PING", exit.NoPermission, "", "NOAUTH"},
 		{"PING --password secret", 0, "PONG\n", ""},
@@ -96,6 +100,24 @@ func TestSend(t *testing.T) {
 	}
 	if code := <-ended; code != exit.Unavailable {
 		t.Errorf("SUBSCRIBE exits with %d after the loss of its connection", code)
+	}
+}
+
+func TestSendRefusesAnEmptyPasswordFromStdin(t *testing.T) {
+	defer func(stdin *os.File) { os.Stdin = stdin }(os.Stdin)
+	for _, rule := range []string{">", ">\n"} {
+		in, out, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer in.Close()
+		_, _ = out.WriteString(rule)
+		out.Close()
+		os.Stdin = in
+		code, _, log := command(nil, "cli", "--addr", "127.0.0.1:0", "--stdin", "ACL", "SETUSER", "default")
+		if code != exit.Usage || !strings.Contains(log, "empty password") {
+			t.Errorf("%q: exit %d, logged %q", rule, code, log)
+		}
 	}
 }
 
