@@ -310,6 +310,8 @@ func (f *fakeUserStore) change(key string, ifVersion uint64, fn func([]meta.Entr
 	return version, nil
 }
 
+func (f *fakeUserStore) LocalDurable(prefix string) ([]meta.Entry, error) { return f.Local(prefix) }
+
 func (f *fakeUserStore) Local(prefix string) (all []meta.Entry, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -33,32 +33,28 @@ type sessionAdmission struct {
 // open begins the admission of a client's connection.
 func (a *sessionAdmission) open(s *Session) {
 	a.s = s
-	if e, disabled := a.certifiedUser(); e != nil {
+	if e := a.certifiedUser(); e != nil {
 		s.auth.setUser(e, true)
 		a.identify(e)
-	} else if disabled {
-		s.auth.needsAuth, s.auth.loggedIn = true, false
 	}
 	a.reset()
 }
 
-// certifiedUser returns the first enabled user that the client's certificate names. If there is none, it
-// reports whether the certificate names a disabled user.
-func (a *sessionAdmission) certifiedUser() (_ *acl.Entry, disabled bool) {
+// certifiedUser returns the first enabled user that the client's certificate names, or nil.
+func (a *sessionAdmission) certifiedUser() *acl.Entry {
 	names := a.s.Conn.CertificateUsers
 	for _, name := range names {
 		e := a.s.h.auth.Users.Get(name)
 		user := e.User()
 		if user != nil && user.Enabled() {
-			return e, false
+			return e
 		}
-		disabled = disabled || user != nil
 	}
 	if len(names) > 0 {
 		name := command.QuoteArg([]byte(names[0]), 128)
 		a.s.auth.logDenial(auth.Denial{Reason: "tls-cert", Context: "toplevel", User: name, Object: name})
 	}
-	return nil, disabled
+	return nil
 }
 
 // reset counts the connection for the user that it has got without AUTH.

@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -19,8 +20,6 @@ type sessionAuth struct {
 	entry atomic.Pointer[acl.Entry]
 	// loggedIn is true if the client gave the user's password, or needed none.
 	loggedIn bool
-	// needsAuth is true if the client's certificate names a disabled user. An open default user does not admit such a client.
-	needsAuth bool
 	// unconfirmed is true if the session was opened under users that may be outdated; see session_unconfirmed.go.
 	unconfirmed bool
 	// deletingUsers is set during ACL DELUSER. It keeps this connection open until the reply is
@@ -69,7 +68,7 @@ var changedReasons = [...]string{
 // authenticate switches the session to user if password is correct. name names the command in
 // the ACL log.
 func (a *sessionAuth) authenticate(ctx context.Context, user string, password []byte, name string) error {
-	e, err := a.s.h.auth.Authenticate(ctx, a.s.Conn.Remote, user, password)
+	e, err := a.s.h.auth.Authenticate(ctx, a.s.Conn.Remote, user, password, a.needsPassword(user))
 	switch err {
 	case nil:
 		err = a.s.admission.logIn(e)
@@ -83,6 +82,16 @@ func (a *sessionAuth) authenticate(ctx context.Context, user string, password []
 	return err
 }
 
+// needsPassword reports whether the client is refused as a user that has no password.
+func (a *sessionAuth) needsPassword(user string) bool {
+	return a.s.Conn.NeedsPassword && !slices.Contains(a.s.Conn.CertificateUsers, user)
+}
+
+// defaultIsOpen reports whether the default user admits the client without AUTH.
+func (a *sessionAuth) defaultIsOpen() bool {
+	return a.s.h.auth.Users.Default().User().Open() && !a.needsPassword(acl.Default)
+}
+
 // setUser switches the session to the user e.
 func (a *sessionAuth) setUser(e *acl.Entry, known bool) {
 	a.entry.Store(e)
@@ -91,15 +100,12 @@ func (a *sessionAuth) setUser(e *acl.Entry, known bool) {
 
 // resetUser switches to the default user, as for a new connection.
 func (a *sessionAuth) resetUser() {
-	e := a.s.h.auth.Users.Default()
-	a.setUser(e, !a.needsAuth && e.User().Open())
+	a.setUser(a.s.h.auth.Users.Default(), a.defaultIsOpen())
 	a.s.admission.reset()
 }
 
 // authenticated reports whether the session may use its user's permissions.
-func (a *sessionAuth) authenticated() bool {
-	return a.loggedIn || !a.needsAuth && a.s.h.auth.Users.Default().User().Open()
-}
+func (a *sessionAuth) authenticated() bool { return a.loggedIn || a.defaultIsOpen() }
 
 // userName may be called from any goroutine.
 func (a *sessionAuth) userName() string { return a.entry.Load().Name() }

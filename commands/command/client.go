@@ -149,6 +149,8 @@ type Conn struct {
 	TLS bool
 	// CertificateUsers are the names in the client's verified certificate that may select its user.
 	CertificateUsers []string
+	// NeedsPassword is set if a user without a password admits the client only when CertificateUsers names it.
+	NeedsPassword bool
 }
 
 // Reserved is the place of a connection that only an administrator may use. See server.Reserved.

@@ -86,6 +86,9 @@ func (s *Source) Current() *tls.Config {
 	return s.current.Load()
 }
 
+// Leaf returns the certificate of the last Current, or of Load, in DER.
+func (s *Source) Leaf() []byte { return s.current.Load().Certificates[0].Certificate[0] }
+
 func (f *Files) read() (c contents, err error) {
 	c.cert, err = reread.File(f.Cert)
 	if err == nil {

@@ -25,7 +25,7 @@ func (r *request) admit(public bool) error {
 		return &problem{Status: http.StatusForbidden, Title: "This node has no password, but its cluster has one",
 			Hint: "Set requirepass or requirepass-file as on the other nodes."}
 	}
-	open := users.Users.Default().User().Open()
+	open := users.Users.Default().User().Open() && !r.console.options.NeedsPassword
 	if open && !admin.IsLocal(r.http) {
 		return &problem{Status: http.StatusForbidden, Title: "The console is available only on this node's host",
 			Hint: "The default user has no password, so the console serves only direct requests from a loopback address to " +
@@ -123,12 +123,13 @@ func (r *request) Navigation() []navItem {
 }
 
 type loginForm struct {
-	Name, Next string
-	Plaintext  bool // the password would cross the network unencrypted
+	Name, Next    string
+	Plaintext     bool // the password would cross the network unencrypted
+	NeedsPassword bool // see Options
 }
 
 func newLoginForm(r *request) *loginForm {
-	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: r.exposed()}
+	f := &loginForm{Name: r.http.PostForm.Get("user"), Next: r.Param("next"), Plaintext: r.exposed(), NeedsPassword: r.console.options.NeedsPassword}
 	// Browsers treat a backslash as a slash, and net/http would resolve "/ui/../".
 	if path, _, _ := strings.Cut(f.Next, "?"); !strings.HasPrefix(path, "/ui/") || strings.ContainsAny(path, `\.`) {
 		f.Next = "/ui/"

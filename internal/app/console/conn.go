@@ -57,6 +57,7 @@ func (r *request) pipeline(cmds ...[]string) ([]reply, error) {
 		r.conn = &conn{memory: o.Memory.NewAccount()}
 		// A page tries the commands that it could use, and repeats them with each update. Only logins and actions are logged.
 		local := command.Conn{Remote: r.http.RemoteAddr, Unmetered: true, Quiet: r.http.Method != http.MethodPost, Memory: r.conn.memory}
+		local.NeedsPassword = o.NeedsPassword
 		var user *acl.Entry
 		if r.login != nil {
 			user = r.login.user

@@ -48,6 +48,8 @@ type Options struct {
 	Log      zerolog.Logger
 	// RequireTLS refuses plain requests from other hosts, so that no password crosses the network unencrypted.
 	RequireTLS bool
+	// NeedsPassword refuses the users that have no password, also an open default user.
+	NeedsPassword bool
 }
 
 // Console is an http.Handler for the paths below /ui/.

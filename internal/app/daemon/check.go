@@ -21,7 +21,7 @@ import (
 func Check(cfg *config.Config) error {
 	_, tlsErr := loadServerTLS(cfg, zerolog.Nop())
 	_, backupErr := backupPlan(cfg, "")
-	return errors.Join(checkDataDir(cfg.DataDir, mayCreateFiles), checkClaimed(cfg), checkListeners(cfg), tlsErr, backupErr)
+	return errors.Join(checkDataDir(cfg.DataDir, mayCreateFiles), checkClaimed(cfg), checkPeerProof(cfg), checkListeners(cfg), tlsErr, backupErr)
 }
 
 // LogCheckWarnings logs the likely mistakes in a valid configuration.

@@ -60,6 +60,9 @@ func openNode(ctx context.Context, cfg *config.Config, ports *ports, pool *memor
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPeerProof(cfg); err != nil {
+		return nil, err
+	}
 	if err := prepareForClaims(cfg, identity); err != nil {
 		return nil, err
 	}
@@ -75,7 +78,6 @@ func openNode(ctx context.Context, cfg *config.Config, ports *ports, pool *memor
 		k.background(k.health.WatchSecrets)
 	}
 	if !authenticatesPeers(cfg) {
-		k.background(k.recordProtection)
 		k.background(k.claimStoppedMembers)
 	}
 	return k, nil
@@ -102,6 +104,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.background(k.watchForeign)
 	k.console = console.New(console.Options{
 		Commands: handler, Memory: k.memory, NodeID: n.Identity().Node(), NodeName: nodeName(cfg), Log: log, RequireTLS: cfg.ListenTLS,
+		NeedsPassword: cfg.DemandsCertificates(),
 	})
 	serving := cfg.Server
 	serving.Logger, serving.Gate, serving.ReservedClients = log, k.gate, reservedClients
@@ -117,7 +120,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 		}
 		return handler.Auth().Refusal(remote)
 	}
-	handlers := sessions{handler: handler, limits: sessionLimits(cfg), userField: cfg.TLSAuthClientsUser}
+	handlers := sessions{handler: handler, limits: sessionLimits(cfg), certificates: newCertificatePolicy(cfg, ports.certificates)}
 	if ports.sentinel != nil {
 		handlers.sentinel = commands.NewSentinel(handler, n.Identity().Node(), k.sentinel.Await, n.Status().Unreachable)
 	}
@@ -169,7 +172,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 	limits.TransactionBytes = cfg.Transactions.WorkingBytesMax
 	users := auth.Options{
 		Store: n.Meta(), Secret: secureRandom, Password: cfg.RequirePass, Protected: cfg.ProtectedMode,
-		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser,
+		Member: k.mayAdmit, AwaitPeers: k.settings.AwaitUser, BeforeLoad: k.recordProtection,
 	}
 	return commands.Options{
 		Logger:     k.log,
@@ -373,6 +376,7 @@ func (k *kahunaNode) AbortCommands() { k.coord.AbortSharedCommits() }
 
 // Close stops the components on top of the node, then the node.
 func (k *kahunaNode) Close() error {
+	k.node.Store().StopWaiting() // A change of the users may be waiting for disk space.
 	k.stopServices()
 	return errors.Join(k.node.Close(), k.network.Close())
 }

@@ -23,7 +23,8 @@ type ports struct {
 	sentinel       net.Listener
 	reopenSentinel func() (net.Listener, error)
 
-	adminTLS *tls.Config // nil without TLS
+	adminTLS     *tls.Config   // nil without TLS
+	certificates *certs.Source // nil if no listener uses tls-cert-file
 }
 
 // listenAddresses returns the settings of the client, cluster, peer, admin and Sentinel listeners, in this order.
@@ -87,6 +88,7 @@ func (p *ports) secure(cfg *config.Config, log zerolog.Logger) error {
 	if err != nil {
 		return err
 	}
+	p.certificates = source
 	forClients := func(l net.Listener) net.Listener {
 		if l == nil || !cfg.ListenTLS {
 			return l

@@ -2,11 +2,9 @@ package daemon
 
 import (
 	"context"
-	"crypto/tls"
 
 	"kahuna/commands"
 	"kahuna/commands/command"
-	"kahuna/internal/app/config"
 	"kahuna/internal/redis/resp"
 	"kahuna/server"
 )
@@ -44,17 +42,17 @@ func (s *session) Limits() server.Limits {
 
 // sessions adapts the command handler to package server.
 type sessions struct {
-	handler   *commands.Handler
-	sentinel  *commands.Sentinel // nil without a Sentinel port
-	limits    server.Limits
-	userField string // the setting tls-auth-clients-user
+	handler      *commands.Handler
+	sentinel     *commands.Sentinel // nil without a Sentinel port
+	limits       server.Limits
+	certificates certificatePolicy
 }
 
 func (s sessions) Open(info server.ConnInfo) server.Session {
 	conn := command.Conn{
 		ID: info.ID, Remote: info.Remote, Local: info.Local, Cluster: info.Port == server.PortCluster, Memory: info.Memory,
 		Kill: info.Kill, Wake: info.Wake, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
-		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss, CertificateUsers: certificateUsers(info.TLS, s.userField),
+		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss,
 		Truncated: info.Truncated, MoreInput: info.MoreInput, OnInput: info.OnInput, OutputLimit: info.OutputLimit, TLS: info.TLS != nil,
 		Inline: info.Inline,
 	}
@@ -62,25 +60,9 @@ func (s sessions) Open(info server.ConnInfo) server.Session {
 		conn.Reserved = info.Reserved
 	}
 	if info.Port == server.PortSentinel {
-		conn.CertificateUsers, conn.Unmetered = nil, true
+		conn.Unmetered = true
 		return &session{s.sentinel.Open(conn), sentinelLimits, nil}
 	}
+	conn.CertificateUsers, conn.NeedsPassword = s.certificates.identify(info.TLS)
 	return &session{s.handler.Open(conn), s.limits, nil}
-}
-
-// certificateUsers returns the values of a field of the client's certificate, if that was verified.
-func certificateUsers(state *tls.ConnectionState, field string) (names []string) {
-	if state == nil || len(state.VerifiedChains) == 0 {
-		return nil
-	}
-	leaf := state.VerifiedChains[0][0]
-	switch {
-	case field == config.TLSUserCN && leaf.Subject.CommonName != "":
-		names = append(names, leaf.Subject.CommonName)
-	case field == config.TLSUserURI:
-		for _, uri := range leaf.URIs {
-			names = append(names, uri.String())
-		}
-	}
-	return names
 }

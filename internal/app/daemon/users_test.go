@@ -1,14 +1,8 @@
 package daemon
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"io"
-	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,7 +10,6 @@ import (
 
 	"kahuna/commands"
 	"kahuna/commands/command"
-	"kahuna/internal/app/config"
 	"kahuna/internal/cluster/status/health"
 	"kahuna/internal/redis/resp"
 )
@@ -140,18 +133,6 @@ func TestAdministratorsGetInAtClientsMax(t *testing.T) {
 }
 
 func TestCertificateSelectsTheUser(t *testing.T) {
-	id := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/jobs"}
-	leaf := &x509.Certificate{Subject: pkix.Name{CommonName: "ann"}, URIs: []*url.URL{id}}
-	verified := &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{leaf}}}
-	for field, want := range map[string][]string{config.TLSUserOff: nil, config.TLSUserCN: {"ann"}, config.TLSUserURI: {id.String()}} {
-		if got := certificateUsers(verified, field); !slices.Equal(got, want) {
-			t.Errorf("%s: got %q", field, got)
-		}
-	}
-	if got := certificateUsers(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}, config.TLSUserCN); got != nil {
-		t.Errorf("a certificate that was not verified names %q", got)
-	}
-
 	simulate(t, configWith(t, "requirepass", "secret"), 1, func(s *simulated) {
 		admin := s.keep(0, "AUTH secret", "ACL SETUSER ann on +@all", "ACL SETUSER bob off +@all", "ACL SETLIMIT ann CLIENTS 1")
 		for i, c := range []struct{ name, want string }{
@@ -168,35 +149,5 @@ func TestCertificateSelectsTheUser(t *testing.T) {
 		if log := plain(admin.do("ACL LOG 1")); !strings.Contains(log, "reason tls-cert") || !strings.Contains(log, "username nobody") {
 			t.Errorf("the log has %q", log)
 		}
-	})
-}
-
-func TestDisabledCertificateUserDoesNotBecomeTheDefaultUser(t *testing.T) {
-	cfg := configWith(t)
-	cfg.TLSAuthClientsUser = config.TLSUserCN
-	simulate(t, cfg, 3, func(s *simulated) {
-		admin := s.keep(0, "ACL SETUSER bob off +@all", "ACL SETUSER ann on >pw +@all ~*")
-		for i, c := range []struct{ name, lines, want string }{
-			{"nobody", "GET k", "$-1"},
-			{"bob", "GET k", "-NOAUTH"},
-			{"bob", "HELLO 2", "-NOAUTH"},
-			{"bob", "RESET, GET k", "-NOAUTH"},
-			{"bob", "AUTH ann pw, GET k", "$-1"},
-		} {
-			session := s.servers[0].handler.Load().Open(command.Conn{ID: int64(1000 + i), CertificateUsers: []string{c.name}})
-			defer session.Close()
-			var last []byte
-			for line := range strings.SplitSeq(c.lines, ", ") {
-				var w resp.Writer
-				session.Serve(s.t.Context(), []commands.Request{{Args: bytes.Fields([]byte(line))}}, &w)
-				last = w.Bytes()
-			}
-			if !bytes.HasPrefix(last, []byte(c.want)) {
-				t.Errorf("%s: %s returned %q", c.name, c.lines, last)
-			}
-		}
-		s.expectStatus(0, health.Healthy, "any client can become the default user")
-		admin.want("OK", "CONFIG SET requirepass secret")
-		s.expectStatus(0, health.Healthy, "")
 	})
 }

@@ -40,6 +40,7 @@ const listPage = 1000
 type Store struct {
 	deps    Deps
 	decoded atomic.Pointer[decodedState]
+	durable sync.Map // for each prefix, a []Entry that a checkpoint has covered
 
 	mu      sync.Mutex
 	changed notify.Broadcast
@@ -55,8 +56,12 @@ type Deps struct {
 	Replica func() *partition.Replica
 }
 
-// New returns the meta store of a node.
-func New(deps Deps) *Store { return &Store{deps: deps} }
+// New returns the meta store of a node whose replicas are not open yet.
+func New(deps Deps) *Store {
+	s := &Store{deps: deps}
+	s.noteOpened()
+	return s
+}
 
 // errRestoring means that the local meta replica is applying a snapshot. Notify is called when it
 // has finished.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"kahuna/internal/cluster/meta"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
 )
@@ -18,7 +19,7 @@ const Password = "requirepass"
 const Restoring = "restoring"
 
 // RecordKey is the meta store entry that holds the record.
-const RecordKey = "settings"
+const RecordKey = meta.SettingsKey
 
 // record is the stored form of the cluster's settings.
 type record struct {

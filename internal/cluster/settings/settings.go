@@ -139,7 +139,9 @@ func (s *Service) Run(ctx context.Context) {
 	declaring.Go(func() { s.keepDeclared(ctx) })
 	for {
 		changed := s.deps.Meta.Changed()
-		_ = s.Refresh() // The next change repeats it.
+		// The next change repeats both steps. The record says whether the cluster has a password, which a crash must not undo.
+		_ = s.Refresh()
+		_, _ = s.deps.Meta.LocalDurable(RecordKey)
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -72,6 +72,12 @@ func (u *User) Allows(r *Request) bool {
 	return why == Allowed
 }
 
+// MaySetUsers reports whether u may run ACL SETUSER, by which it can get any permission.
+func (u *User) MaySetUsers() bool {
+	number, known := u.catalog.Number("acl|setuser")
+	return known && u.Allows(&Request{Command: number})
+}
+
 // MayRead reports whether a pattern of u allows reading a name. Listings omit the other names. u may be nil.
 func (u *User) MayRead(name []byte) bool {
 	return u.Allows(&Request{Always: true, Keys: []Key{{Name: name, Need: Read}}})

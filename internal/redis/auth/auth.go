@@ -9,7 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,13 +24,14 @@ type Store interface {
 	Put(ctx context.Context, key string, value []byte, ifVersion uint64) (version uint64, err error)
 	Delete(ctx context.Context, key string, ifVersion uint64) error
 	Local(prefix string) ([]meta.Entry, error)
+	LocalDurable(prefix string) ([]meta.Entry, error)
 	Changed() <-chan struct{}
 }
 
 const (
 	// KeyPrefix precedes a user's name in its meta store key. Options.Member depends on its sort
 	// order.
-	KeyPrefix         = "acl/"
+	KeyPrefix         = meta.UsersPrefix
 	userFormat        = 1 // first byte of a stored user; then an 8-byte ID and the rules as text
 	maxUsers          = 10_000
 	MaxNameBytes      = 512
@@ -55,6 +56,9 @@ type Options struct {
 	Member func() bool
 	// AwaitPeers, if not nil, waits for the other nodes to apply a change of the user with this key.
 	AwaitPeers func(ctx context.Context, key string)
+	// BeforeLoad, if not nil, is called with the default user before each load puts it into effect. stored is false
+	// if the cluster has not stored that user.
+	BeforeLoad func(defaultUser *acl.User, stored bool)
 }
 
 // Deps is what a Service needs from the command layer.
@@ -80,13 +84,13 @@ type Service struct {
 	fallback fallback
 	throttle throttle
 	limits   atomic.Pointer[map[string]limits] // by user name
-	loading  sync.Mutex                        // keeps Load from replacing newer users with older ones
+	loading  chan struct{}                     // full during Load, which must not replace newer users with older ones
 	loaded   atomic.Bool                       // Options.Member has returned true, and the users were loaded
 }
 
 // New returns a Service that knows only the default user. Call Load and then Follow.
 func New(opts Options, deps Deps) *Service {
-	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps}
+	s := &Service{Catalog: deps.Catalog, opts: opts, deps: deps, loading: make(chan struct{}, 1)}
 	s.Users = acl.NewUsers(acl.NewUnrestricted(deps.Catalog, acl.Default))
 	s.limits.Store(&map[string]limits{})
 	s.Configure(opts.Password)
@@ -102,8 +106,9 @@ const (
 )
 
 // Authenticate returns the named user if password is correct. After repeated failures from the
-// address remote or for this user, it waits before it checks the password.
-func (s *Service) Authenticate(ctx context.Context, remote, user string, password []byte) (*acl.Entry, error) {
+// address remote or for this user, it waits before it checks the password. If needsPassword is set, it
+// refuses a user that has none.
+func (s *Service) Authenticate(ctx context.Context, remote, user string, password []byte, needsPassword bool) (*acl.Entry, error) {
 	a := newAttempt(remote, user, password)
 	if !s.throttle.begin(&a, s.deps.Now()) {
 		return nil, ErrThrottled
@@ -117,7 +122,11 @@ func (s *Service) Authenticate(ctx context.Context, remote, user string, passwor
 		}
 	}
 	e := s.Users.Get(user)
-	accepted := e.User().Authenticate(password) // The check of an unknown user takes the same time.
+	rules := e.User()
+	accepted := rules.Authenticate(password) // The check of an unknown user takes the same time.
+	if accepted && needsPassword && rules.NoPassword() {
+		accepted = false
+	}
 	s.throttle.end(&a, !accepted, s.deps.Now())
 	if !accepted {
 		return nil, ErrWrongPass
@@ -151,12 +160,13 @@ func encodeUser(id uint64, rules string) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{userFormat}, id), rules...)
 }
 
-// Load reads the users and their limits from this node's copy of the meta store. The error reports a user with a
-// corrupt entry, which loses its permissions, and one with invalid rules, which keeps its previous ones.
+// Load reads the users and their limits from this node's copy of the meta store. A change of the users is durable
+// before it takes effect. The error reports a user with a corrupt entry, which loses its permissions, and one with
+// invalid rules, which keeps its previous ones.
 func (s *Service) Load() error {
-	s.loading.Lock()
-	defer s.loading.Unlock()
-	found, err := s.opts.Store.Local(KeyPrefix)
+	s.loading <- struct{}{}
+	defer func() { <-s.loading }()
+	found, err := s.opts.Store.LocalDurable(KeyPrefix)
 	if err != nil {
 		return err
 	}
@@ -167,9 +177,23 @@ func (s *Service) Load() error {
 			errs = append(errs, err)
 		}
 	}
+	s.announceDefault(list)
 	deleted, more := s.Users.Replace(list)
 	s.deps.OnLoad(len(deleted) > 0)
 	return errors.Join(append(errs, more...)...)
+}
+
+// announceDefault calls Options.BeforeLoad, unless the rules of the default user are invalid and so take no effect.
+func (s *Service) announceDefault(list []acl.Record) {
+	if s.opts.BeforeLoad == nil {
+		return
+	}
+	i := slices.IndexFunc(list, func(r acl.Record) bool { return r.Name == acl.Default })
+	if i < 0 {
+		s.opts.BeforeLoad(s.Users.Fallback(), false)
+	} else if user, err := acl.Parse(s.Catalog, acl.Default, list[i].Rules); err == nil {
+		s.opts.BeforeLoad(user, true)
+	}
 }
 
 // Follow calls Load after every change of the store until ctx ends, and passes errors to report.
@@ -270,6 +294,7 @@ func (s *Service) DeleteUser(ctx context.Context, name string) (bool, error) {
 
 // awaitUser waits until the other nodes and this one have loaded a committed change of a user's entry
 // under a prefix. It gives up on this one after localApplyTimeout, because the node may be partitioned from the others.
+// It keeps waiting while a load is storing a change.
 func (s *Service) awaitUser(ctx context.Context, prefix, name string, applied func(version uint64) bool) {
 	if s.opts.AwaitPeers != nil {
 		s.opts.AwaitPeers(ctx, prefix+name)
@@ -283,7 +308,10 @@ func (s *Service) awaitUser(ctx context.Context, prefix, name string, applied fu
 		select {
 		case <-changed:
 		case <-timeout:
-			return
+			if len(s.loading) == 0 {
+				return
+			}
+			timeout = s.deps.After(localApplyTimeout)
 		case <-ctx.Done():
 			return
 		}

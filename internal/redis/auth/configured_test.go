@@ -41,6 +41,8 @@ func (m *mapStore) Local(prefix string) (found []meta.Entry, _ error) {
 	return found, nil
 }
 
+func (m *mapStore) LocalDurable(prefix string) ([]meta.Entry, error) { return m.Local(prefix) }
+
 func TestAdopt(t *testing.T) {
 	for _, c := range []struct {
 		name          string
