@@ -54,9 +54,11 @@ func claimError(path, reason string) error {
 		"To keep its own cluster instead, stop the other cluster or separate their addresses, and remove %s", reason, path))
 }
 
-// noteClaim implements transport.Config.OnClaim.
-func (k *kahunaNode) noteClaim(identity *membership.Identity, addr string) {
-	if !identity.IsFounder() || !k.isAlone(identity) {
+// noteClaim implements transport.Config.OnClaim. If only client certificates close the peer port, no other cluster can have
+// a key of this node, so a claim needs no proof.
+func (k *kahunaNode) noteClaim(identity *membership.Identity, addr string, proven bool) {
+	needsProof := *k.password.Load() != "" || identity.Protected()
+	if needsProof && !proven || !identity.IsFounder() || !k.isAlone(identity) {
 		return
 	}
 	reason := fmt.Sprintf("the node at %q belongs to a cluster that has a member at this node's address", addr)

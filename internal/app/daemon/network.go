@@ -33,7 +33,7 @@ func (k *kahunaNode) openNetwork(ports *ports, identity *membership.Identity) er
 	}
 	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, k.log
 	c.NodeID, c.ClusterID, c.Keys, c.IsMember = identity.Node(), identity.Cluster, k.peerKeys(identity), k.hasMemberAt
-	c.OnClaim = func(addr string) { k.noteClaim(identity, addr) }
+	c.OnClaim = func(addr string, proven bool) { k.noteClaim(identity, addr, proven) }
 	c.ClusterVersion = func() int { return k.versionForPeers(identity).Number() }
 	k.network, err = transport.New(c)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/cluster/membership"
 )
 
 func TestPeerPortFollowsTheDefaultUser(t *testing.T) {
@@ -80,6 +81,27 @@ func TestNewNodeWithCertificatesNeedsAProof(t *testing.T) {
 		}
 		if name == "" && exit.Code(checkPeerProof(cfg)) != exit.Config {
 			t.Error("a supervisor would restart the node")
+		}
+	}
+}
+
+func TestClaimNeedsAProofOnlyBesideAPassword(t *testing.T) {
+	for _, c := range []struct {
+		password                 string
+		protected, proven, stops bool
+	}{
+		{"", false, false, true}, {"p", false, false, false}, {"", true, false, false}, {"p", true, true, true},
+	} {
+		k := &kahunaNode{cfg: demandCertificates(config.Default()), failed: make(chan error, 1)}
+		k.cfg.DataDir = t.TempDir()
+		k.password.Store(&c.password)
+		identity, err := membership.OpenIdentity(k.cfg.DataDir, randomID)
+		if err != nil || identity.SetFounder(true) != nil || identity.SetProtected(c.protected) != nil {
+			t.Fatal("cannot write the identity", err)
+		}
+		k.noteClaim(identity, "127.0.0.1:1", c.proven)
+		if stops := len(k.failed) > 0; stops != c.stops {
+			t.Errorf("%+v: the node stops: %v", c, stops)
 		}
 	}
 }

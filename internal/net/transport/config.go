@@ -38,9 +38,10 @@ type Config struct {
 	Keys func() (keys [][]byte, required bool)
 	// IsMember reports whether this node's cluster has a member at an address. Nil means never.
 	IsMember func(addr string) bool
-	// OnClaim, if not nil, is called when an authenticated node of another cluster has dialed this one as one of
-	// its members. This node need not have a cluster then.
-	OnClaim func(addr string)
+	// OnClaim, if not nil, is called when a node of another cluster has dialed this one as one of its members. This
+	// node need not have a cluster then. proven is false if Keys requires a proof and the dialer has given none. A dialer
+	// without the secret or a certificate is never reported.
+	OnClaim func(addr string, proven bool)
 	// ClusterID is called for each connection. It returns the empty string until the node has
 	// joined a cluster. Nil means always empty.
 	ClusterID func() string
@@ -125,7 +126,7 @@ func (c Config) withDefaults() Config {
 		c.IsMember = func(string) bool { return false }
 	}
 	if c.OnClaim == nil {
-		c.OnClaim = func(string) {}
+		c.OnClaim = func(string, bool) {}
 	}
 	if c.IsControl == nil {
 		c.IsControl = raftgroup.IsControl

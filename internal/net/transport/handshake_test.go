@@ -265,7 +265,7 @@ func TestProofsAreBound(t *testing.T) {
 func testHandshaker(ident identity) handshaker {
 	return handshaker{
 		identity: ident, mode: modeSecret, keys: [][]byte{testSecret}, serves: true, random: bytes.NewReader(make([]byte, 64)),
-		clusterVersion: func() int { return 0 }, onClaim: func(string) {},
+		clusterVersion: func() int { return 0 }, onClaim: func(string, bool) {},
 	}
 }
 

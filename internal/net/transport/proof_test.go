@@ -220,7 +220,11 @@ func TestOnlyAuthenticatedNodesClaim(t *testing.T) {
 	} {
 		reports := make(chan string, 2)
 		report := func(c *Config) {
-			c.OnClaim = func(string) { reports <- c.NodeID }
+			c.OnClaim = func(_ string, proven bool) {
+				if proven {
+					reports <- c.NodeID
+				}
+			}
 		}
 		a := node(t, "a", newHandler(), c.dialer, cluster("two"), report, func(cfg *Config) { cfg.IsMember = func(string) bool { return c.member } })
 		b := node(t, "b", newHandler(), c.listener, cluster(c.own), report)
@@ -231,6 +235,20 @@ func TestOnlyAuthenticatedNodesClaim(t *testing.T) {
 		}
 		if slices.Sort(got); !slices.Equal(got, c.want) {
 			t.Errorf("%s: the reports are %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestClustersWithoutACommonKeyRecognizeEachOther(t *testing.T) {
+	for own, foreign := range map[string]bool{"one": true, "two": false, "": false} {
+		claims := make(chan bool, 8)
+		a := node(t, "a", newHandler(), keys(true, "key of two"), cluster("two"), func(c *Config) { c.IsMember = func(string) bool { return true } })
+		b := node(t, "b", newHandler(), keys(true), cluster(own), func(c *Config) { c.OnClaim = func(_ string, proven bool) { claims <- proven } })
+		if _, err := a.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo x")); err == nil || IsForeign(err) != foreign {
+			t.Errorf("a listener of cluster %q: got %v", own, err)
+		}
+		if unproven := len(claims) > 0 && !<-claims; unproven != (own != "two") {
+			t.Errorf("a listener of cluster %q has reported a claim without a proof: %v", own, unproven)
 		}
 	}
 }
