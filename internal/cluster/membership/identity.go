@@ -41,7 +41,7 @@ type identityFile struct {
 	Creating   bool   `json:"creating,omitempty"`
 	// Founder is set if the node creates its cluster by itself, and not from the data of another one.
 	Founder bool `json:"founder,omitempty"`
-	// PeerKey is described in peerkey.go. Protected is set if the default user needed a password when the node last knew it.
+	// PeerKey is described in peerkey.go. Protected is set if the last known default user did not give every client all rights.
 	PeerKey   string `json:"peer_key,omitempty"`
 	Protected bool   `json:"protected,omitempty"`
 	// Sum is the CRC-32C of the fields up to Creating, which are those that release 1.9.0 knows. With a corrupt ID the node

@@ -243,7 +243,7 @@ func TestClustersWithoutACommonKeyRecognizeEachOther(t *testing.T) {
 	for own, foreign := range map[string]bool{"one": true, "two": false, "": false} {
 		claims := make(chan bool, 8)
 		a := node(t, "a", newHandler(), keys(true, "key of two"), cluster("two"), func(c *Config) { c.IsMember = func(string) bool { return true } })
-		b := node(t, "b", newHandler(), keys(true), cluster(own), func(c *Config) { c.OnClaim = func(_ string, proven bool) { claims <- proven } })
+		b := node(t, "b", newHandler(), keys(true), strict, cluster(own), func(c *Config) { c.OnClaim = func(_ string, proven bool) { claims <- proven } })
 		if _, err := a.Call(t.Context(), b.LocalAddr(), []byte(otherKind+"echo x")); err == nil || IsForeign(err) != foreign {
 			t.Errorf("a listener of cluster %q: got %v", own, err)
 		}
