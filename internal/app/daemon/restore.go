@@ -199,7 +199,7 @@ func (k *kahunaNode) load(ctx context.Context, chain archive.Chain, o backup.Loa
 	user := h.Auth().Users.Default().User()
 	done.Open = user.Open()
 	// The peer port of a starting node listens before the node knows its users.
-	return done, k.node.Identity().SetProtected(!done.Open || !user.Unrestricted())
+	return done, k.node.Identity().SetProtected(!opensPeerPort(user))
 }
 
 var errInterrupted = errors.New("interrupted; the temporary files were removed")
