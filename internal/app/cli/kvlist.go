@@ -168,9 +168,6 @@ func (c *session) timestamp() (op.Timestamp, error) {
 // printEntry prints one entry of KPREFIX. A collection of more than 4 MiB has no value.
 func printEntry(c *session, escape escaper, entry *client.Reply) error {
 	if c.Bool("keys-only") {
-		if len(entry.Parts) > 0 {
-			entry = &entry.Parts[0]
-		}
 		return c.print(escape.key(entry.Text), map[string]any{"key": entry.Text})
 	}
 	if len(entry.Parts) < 3 {
