@@ -1,5 +1,5 @@
 // Package client lets Go programs take locks, elect leaders, store and watch keys, and draw sequence numbers
-// in a Kahuna cluster. It depends only on the standard library, and needs a server of release 1.9.0 or later.
+// in a Kahuna cluster. It depends only on the standard library, and needs a server of release 1.10.0 or later.
 //
 // Most programs use one [Pool]. It is safe for concurrent use and fails over between addresses.
 //

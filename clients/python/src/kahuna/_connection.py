@@ -133,11 +133,10 @@ class Endpoint:
         self.settings = {name: value for name, value in pool.connection_kwargs.items() if not name.startswith(dropped)}
         self.settings["decode_responses"] = False
         self.settings["socket_keepalive"] = True
-        if redis.VERSION[0] >= 5:
-            self.settings["protocol"] = 2
+        self.settings["protocol"] = 2
         self.connection_class = pool.connection_class
         if issubclass(self.connection_class, redis.SSLConnection | redis.asyncio.SSLConnection):
-            self.settings["ssl_check_hostname"] = _checks_hostname(address, options, self.settings)
+            self.settings["ssl_check_hostname"] = _checks_hostname(self.settings)
         password = options.get("password", self.settings.get("password"))
         self._get_password = password if callable(password) else None
         callbacks = (
@@ -219,23 +218,19 @@ def _template(redis_class: Any, address: Any, options: dict[str, Any]) -> Any:
 
 
 def _has_default_name(connection: Any, options: dict[str, Any]) -> bool:
-    """Report whether the program has left the library's name to redis-py, which has none before version 5."""
+    """Report whether the program has left the library's name to redis-py."""
     if hasattr(connection, "driver_info"):
         name = connection.driver_info and connection.driver_info.formatted_name
     else:
-        name = getattr(connection, "lib_name", "redis-py")
+        name = connection.lib_name
     return name == "redis-py" and "lib_name" not in options
 
 
-def _checks_hostname(address: Any, options: dict[str, Any], settings: dict[str, Any]) -> bool:
-    """Report whether the server's certificate must be for its host. Only the program can turn that off.
-
-    Before version 6, redis-py has the default False, which its clients do not tell from a choice.
-    """
+def _checks_hostname(settings: dict[str, Any]) -> bool:
+    """Report whether the server's certificate must be for its host. Only the program can turn that off."""
     if settings.get("ssl_cert_reqs", "required") in (None, "none", ssl.CERT_NONE):
         return False
-    chosen = settings if redis.VERSION[0] >= 6 or (isinstance(address, str) and "://" in address) else options
-    return bool(chosen.get("ssl_check_hostname", True))
+    return bool(settings.get("ssl_check_hostname", True))
 
 
 class _Resolving:
