@@ -21,6 +21,7 @@ const (
 
 // serveLeases makes the server grant lease 7 and token 1, and confirm both, unless override returns a reply.
 func (f *fake) serveLeases(override func(call string) string) {
+	var granted atomic.Bool
 	f.intercept(func(call string) string {
 		if reply := override(call); reply != "" {
 			return reply
@@ -28,8 +29,14 @@ func (f *fake) serveLeases(override func(call string) string) {
 		if strings.HasPrefix(call, "LEASE GRANT") {
 			return ":7\r\n"
 		}
-		if strings.HasPrefix(call, "UNLOCK") && !strings.Contains(call, " TOKEN ") {
-			return ":0\r\n" // An unanswered LOCK is not granted.
+		if strings.HasPrefix(call, "LOCK ") {
+			granted.Store(true)
+		}
+		if strings.HasPrefix(call, "UNLOCK") && !granted.Swap(false) && !strings.Contains(call, " TOKEN ") {
+			return ":0\r\n" // A LOCK that the override has answered is not granted.
+		}
+		if strings.HasPrefix(call, "LEASE REVOKE") {
+			return ":2\r\n" // the lock and the key of a leader
 		}
 		const one = ":1\r\n"
 		command, _, _ := strings.Cut(call, " ")
@@ -69,7 +76,7 @@ func TestRequestsOnALeaseNameTheHolder(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		err := hold.Unlock(t.Context())
 		want := []string{"LOCK x me 0 LEASE 7 HOLDER 0 REPLACE 0", "LOCKINFO x OWNER me", "UNLOCK x me TOKEN 1 LEASE 7 HOLDER 0"}
-		if got := append(f.called("LOCK"), f.called("UNLOCK")...); err != nil || !slices.Equal(got, want) {
+		if got := append(f.called("LOCK"), f.called("UNLOCK")...); !errors.Is(err, ErrLost) || !slices.Equal(got, want) {
 			t.Errorf("%v after %q", err, got)
 		}
 	})

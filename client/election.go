@@ -42,6 +42,10 @@ type Leadership struct {
 	value   string        // the value that was published last
 }
 
+// leaderNames is the number of names on a campaign's own lease: the lock and the key. The lease outlives a LOCKBREAK,
+// so only the count in the reply to its revocation shows that loss.
+const leaderNames = 2
+
 // keyCheckInterval is the longest interval at which a leader checks its key.
 const keyCheckInterval = time.Second
 
@@ -208,7 +212,8 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 }
 
 // Resign ends the leadership, so that the next candidate is elected. See Lease.Revoke. With Lease.Election, it
-// releases the lock like Hold.Unlock, and then waits at most two seconds for the deletion of the key.
+// releases the lock like Hold.Unlock, and then waits at most two seconds for the deletion of the key. The error matches
+// ErrLost if the leadership had already ended.
 func (l *Leadership) Resign(ctx context.Context) error {
 	switch {
 	case l.e.lease == nil:
@@ -223,7 +228,7 @@ func (l *Leadership) Resign(ctx context.Context) error {
 		for leased := l.lease.Context(); l.withdraw(leased) && sleep(leased, keyCheckInterval); {
 		}
 	}()
-	if err == nil {
+	if err == nil || errors.Is(err, ErrLost) {
 		select {
 		case <-withdrawn:
 		case <-ctx.Done():

@@ -31,6 +31,7 @@ const (
 	errAdopted      lostError = "another process has adopted the lease"
 	errLeaseOverdue lostError = "the lease could not be renewed in time"
 	errUnpublished  lostError = "the leader's key could not be published in time"
+	errDeposed      lostError = "the leader's lock or key was removed before it resigned"
 )
 
 // HeldError reports that other owners hold some of the requested locks. It matches ErrHeld.

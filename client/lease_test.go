@@ -42,9 +42,9 @@ func TestAdoptedLeaseIsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantEnd(t, f, hold.Context(), 5*time.Second, ErrLost)
-		err = errors.Join(hold.Unlock(t.Context()), lease.Revoke(t.Context()))
-		if err != nil || len(f.called("UNLOCK")) > 0 {
-			t.Errorf("%v after %q", err, f.called(""))
+		unlocked, revoked := hold.Unlock(t.Context()), lease.Revoke(t.Context())
+		if !errors.Is(unlocked, ErrLost) || !errors.Is(revoked, ErrLost) || len(f.called("UNLOCK")) > 0 {
+			t.Errorf("%v and %v after %q", unlocked, revoked, f.called(""))
 		}
 	})
 }
@@ -56,7 +56,7 @@ func TestRevokeBeforeTheAdoptionIsKnown(t *testing.T) {
 		if err == nil {
 			err = lease.Revoke(t.Context())
 		}
-		if got := f.called("LEASE REVOKE"); err != nil || !slices.Equal(got, []string{"LEASE REVOKE 7 HOLDER 0"}) {
+		if got := f.called("LEASE REVOKE"); !errors.Is(err, ErrLost) || !slices.Equal(got, []string{"LEASE REVOKE 7 HOLDER 0"}) {
 			t.Errorf("%v after %q", err, got)
 		}
 	})

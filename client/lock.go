@@ -134,7 +134,10 @@ func (h *Hold) Expiry() time.Time {
 
 // Unlock cancels the hold's context and releases the locks. It fails after two seconds if no server
 // responds, and otherwise waits for the reply of a slow one. It works even if ctx has ended, and then
-// takes at most two seconds. After an error the locks expire. Later calls return the same result.
+// takes at most two seconds. Later calls return the same result.
+//
+// The error matches ErrLost if a lock had already ended, other than by the Revoke of its lease. The work
+// may then have overlapped with that of another holder. After any other error the locks expire.
 func (h *Hold) Unlock(ctx context.Context) error {
 	h.unlock.Do(func() {
 		h.stop(ErrReleased)

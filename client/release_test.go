@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -88,4 +90,107 @@ func TestGivingUpSparesTheNextHold(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A lock was lost if it was gone and no attempt of the release can have ended it.
+func TestUnlockReportsALoss(t *testing.T) {
+	const gone, refused = ":0\r\n", "-TRYAGAIN later\r\n"
+	for name, test := range map[string]struct {
+		names   []string
+		replies map[string][]string
+		lost    bool
+	}{
+		"held":                   {names: []string{"x"}},
+		"named twice":            {names: []string{"x", "x"}},
+		"gone":                   {[]string{"x"}, map[string][]string{"UNLOCK x": {gone}}, true},
+		"one of two gone":        {[]string{"x", "y"}, map[string][]string{"UNLOCK y": {gone}}, true},
+		"gone after a refusal":   {[]string{"x"}, map[string][]string{"UNLOCK x": {refused, gone}}, true},
+		"reply lost":             {[]string{"x"}, map[string][]string{"UNLOCK x": {"late drop", ""}}, false},
+		"uncertain":              {[]string{"x"}, map[string][]string{"UNLOCK x": {uncertainReply, gone}}, false},
+		"repeated for the other": {[]string{"x", "y"}, map[string][]string{"UNLOCK y": {refused, ""}}, false},
+		"other one uncertain":    {[]string{"x", "y"}, map[string][]string{"UNLOCK x": {gone}, "UNLOCK y": {uncertainReply, ""}}, true},
+	} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			hold, err := p.Acquire(t.Context(), LockRequest{Names: test.names})
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.script(test.replies)
+			for range 2 {
+				if err := hold.Unlock(t.Context()); errors.Is(err, ErrLost) != test.lost || !test.lost && err != nil {
+					t.Errorf("%s: Unlock returned %v after %q", name, err, f.called("UNLOCK"))
+				}
+			}
+		})
+	}
+}
+
+func TestUnlockOnALeaseReportsALoss(t *testing.T) {
+	for _, revoked := range []bool{false, true} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.serveLeases(replyTo("UNLOCK", ":0\r\n"))
+			hold := mustAttach(t, p, LockRequest{Names: []string{"x"}})
+			if revoked {
+				hold.h.lock.Lease.Revoke(t.Context())
+			}
+			if err := hold.Unlock(t.Context()); errors.Is(err, ErrLost) == revoked {
+				t.Errorf("revoked by its own process: %v; Unlock returned %v", revoked, err)
+			}
+		})
+	}
+}
+
+func TestRevokeReportsALoss(t *testing.T) {
+	const gone = "$-1\r\n"
+	for name, test := range map[string]struct {
+		replies []string
+		lost    bool
+	}{
+		"live, without names":  {[]string{":0\r\n", gone}, false},
+		"gone":                 {[]string{gone}, true},
+		"gone after a refusal": {[]string{"-TRYAGAIN later\r\n", gone}, true},
+		"reply lost":           {[]string{"drop", gone}, false},
+		"uncertain":            {[]string{uncertainReply, gone}, false},
+	} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.script(map[string][]string{"LEASE GRANT": {":7\r\n"}, "LEASE REVOKE": test.replies})
+			lease, err := p.Grant(t.Context(), 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range 2 {
+				if err := lease.Revoke(t.Context()); errors.Is(err, ErrLost) != test.lost || !test.lost && err != nil {
+					t.Errorf("%s: Revoke returned %v", name, err)
+				}
+			}
+		})
+	}
+}
+
+// The lease of a leader outlives a LOCKBREAK, and then has only the key.
+func TestResignReportsALoss(t *testing.T) {
+	for reply, want := range map[string]error{":2\r\n": nil, ":1\r\n": ErrLost, "$-1\r\n": ErrLost} {
+		pooled(t, func(t *testing.T, f *fake, p *Pool) {
+			f.serveLeases(replyTo("LEASE REVOKE", reply))
+			leadership, err := p.Election("e", 0).Campaign(t.Context(), "me")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := leadership.Resign(t.Context()); !errors.Is(err, want) {
+				t.Errorf("after the reply %q, Resign returned %v", reply, err)
+			}
+		})
+	}
+}
+
+// The deadline of a hold does not depend on the goroutine that renews it.
+func TestHoldIsLostIfItsRenewalNeverReturns(t *testing.T) {
+	pooled(t, func(t *testing.T, f *fake, p *Pool) {
+		exits := renewal{pool: p, name: "x", ttl: 10 * time.Second, commands: [][]string{{"PING"}}, confirm: func([]Reply) error {
+			runtime.Goexit()
+			return nil
+		}}
+		k := exits.keep(p.open, p.clock.now().Add(exits.ttl), errLockOverdue)
+		wantEnd(t, f, k.Context(), 9*time.Second, ErrLost)
+	})
 }

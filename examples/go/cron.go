@@ -11,14 +11,18 @@ import (
 
 // once runs one period's work on one machine. The lock holder checks whether the work is done, does
 // it, and records that. Failed work is not recorded, so another machine can retry it.
-func once(ctx context.Context, pool *client.Pool, name, period, machine string, work func(context.Context) error) error {
+func once(ctx context.Context, pool *client.Pool, name, period, machine string, work func(context.Context) error) (err error) {
 	hold, err := pool.Mutex("cron:"+name, 0).TryLock(ctx)
 	if errors.Is(err, client.ErrHeld) {
 		return nil // another run holds the lock
 	} else if err != nil {
 		return err
 	}
-	defer hold.Unlock(ctx) // after an error it expires
+	defer func() {
+		if failed := hold.Unlock(ctx); errors.Is(failed, client.ErrLost) { // after any other error it expires
+			err = errors.Join(err, failed)
+		}
+	}()
 	done := "cron/" + name + "/" + period
 	if _, err := pool.Get(ctx, done); !errors.Is(err, client.ErrNotFound) {
 		return err

@@ -35,12 +35,12 @@ func electionOnLease(s *scenario) {
 	broken := s.do(campaign("broken"))
 	s.operator.do("LOCKBREAK", name)
 	s.fails(request{Op: "ended", On: broken.ID}, lost)
-	s.do(request{Op: "release", On: broken.ID})
+	s.releaseLost(broken)
 	s.awaitNoKey(name)
 
 	replaced := s.do(campaign("replaced"))
 	s.operator.pipeline([]string{"MULTI"}, []string{"LOCKBREAK", name}, []string{"KSET", name, "successor"}, []string{"EXEC"})
-	s.do(request{Op: "release", On: replaced.ID})
+	s.releaseLost(replaced)
 	s.expect(request{Op: "get", On: c, Name: name}, "successor")
 
 	s.expect(request{Op: "valid", On: lease.ID}, "true")

@@ -54,6 +54,7 @@ func TestConformance(t *testing.T) {
 		run  func(*scenario)
 	}{
 		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
+		{{"LossAtRelease", lossAtRelease}, {"RepeatedRelease", repeatedRelease}},
 		{{"LongWait", longWait}, {"Election", election}, {"KeptWatch", keptWatch}, {"StalledConsumer", stalledConsumer}},
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
 		{{"DelayedRelease", delayedRelease}},

@@ -80,11 +80,11 @@ func adoption(s *scenario) {
 	early := s.do(request{Op: "lock", On: previous, Name: s.name("early"), Lease: granted.ID})
 	late := s.do(request{Op: "lock", On: previous, Name: s.name("late"), Lease: granted.ID})
 	adopted := s.do(request{Op: "adopt", On: next, Value: granted.Value})
-	s.do(request{Op: "release", On: early.ID})
+	s.releaseLost(early)
 	s.fails(request{Op: "lock", On: previous, Name: s.name("new"), Lease: granted.ID}, lost)
 	s.fails(request{Op: "ended", On: granted.ID}, lost)
-	s.do(request{Op: "release", On: late.ID})
-	s.do(request{Op: "release", On: granted.ID})
+	s.releaseLost(late)
+	s.releaseLost(granted)
 	s.expectHolders(s.name("early"), early.Value)
 	s.expectHolders(s.name("late"), late.Value)
 	s.expectHolders(s.name("new"))
@@ -115,7 +115,7 @@ func releaseAfterAdoption(s *scenario) {
 
 	leader := s.do(request{Op: "campaign", On: c, Name: election, Value: "leader", TTL: longTTL})
 	s.operator.do("LEASE", "ADOPT", fmt.Sprint(s.operator.do("KGET", election, "META").Field("lease").Int))
-	s.do(request{Op: "release", On: leader.ID})
+	s.fails(request{Op: "release", On: leader.ID}, lost)
 	s.expectHolders(election, leader.Value)
 }
 

@@ -75,12 +75,12 @@ func shellIfHeld(t *testing.T, s *framework.Server) {
 		write set fenced late; write del fenced; "$0" kv get fenced; "$0" cli LOCKBREAK "$1" >/dev/null`
 	single := []string{"lock", "a", "--db", "2", "--ttl", "1h", "--"}
 	nested := slices.Concat(single, []string{program, "lease", "--", program, "lock", "z z", "b", "--shared", "--ttl", "1h", "--"})
-	prints(t, s, "010011kept\n", 0, append(single, "sh", "-c", script, program, "a")...)
+	prints(t, s, "010011kept\n", 74, append(single, "sh", "-c", script, program, "a")...)
 	c := connect(t, s.Listen)
 	defer do(t, c, "ACL", "SETUSER", "default", "+@all")
 	do(t, c, "ACL", "SETUSER", "default", "-lockinfo")
 	for _, taken := range []string{"a", "z z", "b"} {
-		prints(t, s, "010011kept\n", 0, append(nested, "sh", "-c", script, program, taken)...)
+		prints(t, s, "010011kept\n", 74, append(nested, "sh", "-c", script, program, taken)...)
 	}
 	do(t, c, "ACL", "SETUSER", "default", "+@all", "-lockassert")
 	prints(t, s, "77kept\n", 0, append(nested, "sh", "-c", `"$0" kv set fenced denied --if-held; printf $?; "$0" kv get fenced`, program)...)

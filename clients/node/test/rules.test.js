@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { now } from "../src/clock.js";
 import { Connection, OverdueError, settingsFor } from "../src/connection.js";
 import { Client, ClosedError, UncertainError } from "../src/index.js";
-import { slotOf } from "../src/renewer.js";
+import { Check, slotOf } from "../src/renewer.js";
 import { errorReply, LEASE, SILENCE, simulated, sleep, TOKEN } from "./simulation.js";
 import "./fleet-rules.js";
 import "./watch-rules.js";
@@ -24,6 +24,45 @@ async function lostWithin(held, ms) {
   await sleep(ms);
   return held.signal.aborted;
 }
+
+simulated("a release reports a loss that it finds", async (client, server) => {
+  for (const [grant, release, gone] of [
+    [() => client.mutex("a").acquire(), "UNLOCK", 0n],
+    [() => client.lease(), "LEASE REVOKE", null],
+    [() => client.lease(), "LEASE REVOKE", ADOPTED],
+    [() => client.election("e").campaign("me"), "LEASE REVOKE", 1n],
+  ]) {
+    const held = await grant();
+    server.on(release, gone, 1);
+    await assert.rejects(held.release(), { name: "LostError", message: /had ended before its release/ });
+    await held.release();
+  }
+});
+
+simulated("a repeated release is no loss", async (client, server) => {
+  for (const [held, release, gone] of [[await client.mutex("a").acquire(), "UNLOCK", 0n], [await client.lease(), "LEASE REVOKE", null]]) {
+    server.on(release, gone);
+    server.on(release, errorReply("UNCERTAIN timed out"), 1);
+    await held.release();
+  }
+});
+
+simulated("a release does not repeat a loss", async (client, server) => {
+  server.on("LOCKEXTEND", null);
+  server.on("UNLOCK", 0n);
+  const hold = await client.mutex("a").acquire();
+  await once(hold.signal, "abort");
+  await hold.release();
+});
+
+simulated("a hold is lost if its renewer throws", async (client, server, t) => {
+  const lease = await client.lease({ ttlMs: 3000 });
+  const hold = await client.mutex("a", { lease }).acquire(); // Its check has no deadline.
+  t.mock.method(Check.prototype, "request", () => assert.fail("a bug"));
+  assert(await lostWithin(hold, 1100));
+  assert.match(hold.signal.reason.message, /was stopped: .*a bug/);
+  assert(!lease.signal.aborted);
+});
 
 simulated("the TTL counts from before the grant was requested", async (client, server) => {
   await client.get("opens a connection");

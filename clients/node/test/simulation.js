@@ -91,6 +91,7 @@ class Server {
       LOCKINFO: ["holders", [["owner", "app@host:1:ab", "token", TOKEN, "ttl-ms", 1500n]]],
       "LEASE GRANT": LEASE,
       "LEASE ADOPT": ["holder", 9n, "ttl-ms", 6000n],
+      "LEASE REVOKE": 2n, // the lock and the key of a leader
       KGET: null,
       UNLOCK: command.includes("TOKEN") ? 1n : 0n, // an unanswered LOCK is not granted
     };

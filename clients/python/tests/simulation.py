@@ -179,6 +179,7 @@ class Server:
             "LOCKINFO": [b"holders", [holder]],
             "LEASE GRANT": self.LEASE,
             "LEASE ADOPT": [b"holder", 9, b"ttl-ms", 6000],
+            "LEASE REVOKE": 2,  # the lock and the key of a leader
             "KGET": None,
             "UNLOCK": int("TOKEN" in command),  # an unanswered LOCK is not granted
         }

@@ -301,6 +301,30 @@ class Threads(unittest.TestCase):
             asyncio.run(client.close())
             gc.collect()
 
+    def test_a_hold_is_lost_with_a_loop_that_is_closed_without_cancelling_its_tasks(self) -> None:
+        client = kahuna.aio.Client(ADDR, timeout=PATIENCE)
+
+        async def work() -> None:
+            async with hold:
+                self.fail("the block runs without a renewer")
+
+        with warnings.catch_warnings(action="ignore", category=ResourceWarning):  # of the loops' last connections
+            with contextlib.closing(asyncio.new_event_loop()) as loop:
+                loop.set_exception_handler(lambda *_: None)  # it would log its pending task
+                hold = loop.run_until_complete(client.mutex(self.name, ttl=LONG).acquire())
+            self.assertRaisesRegex(kahuna.LostError, "event loop is closed", asyncio.run, work())
+            asyncio.run(client.close())
+            gc.collect()
+
+    def test_holds_are_lost_if_the_thread_of_the_renewer_exits(self) -> None:
+        with (
+            mock.patch("kahuna._renewer.Renewer._sleep", side_effect=SystemExit),
+            mock.patch("threading.excepthook"),
+        ):
+            hold = self.lock.acquire()
+            self.assertTrue(hold.wait(PATIENCE))
+        self.assertRaisesRegex(kahuna.LostError, "was stopped: SystemExit", hold.check)
+
     def test_settings_of_an_existing_client_and_of_a_url(self):
         url = f"redis://{ADDR}/2"
         host, port = ADDR.split(":")
@@ -584,10 +608,9 @@ class Connections(unittest.TestCase):
         self.assertEqual(asyncio.run(names()), {"redis-py(kahuna)"})
         with mock.patch("kahuna._connection._SET_NAME", (b"CLIENT", b"UNKNOWN")):
             self.assertLessEqual(asyncio.run(names()), {"", "redis-py"})
-        if redis.VERSION[0] >= 5:
-            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-                for name in "shop", "redis-py":
-                    self.assertEqual(asyncio.run(names(lib_name=name)), {name})
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            for name in "shop", "redis-py":
+                self.assertEqual(asyncio.run(names(lib_name=name)), {name})
 
     def test_each_connection_gets_the_current_password(self):
         user, passwords = uuid.uuid4().hex, ["old"]

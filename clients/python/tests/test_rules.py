@@ -44,7 +44,81 @@ async def acquire_many(client: Client, count: int, ttl: float = 15) -> list[Hold
     return await asyncio.gather(*(client.mutex(f"lock/{i}", ttl=ttl).acquire() for i in range(count)))
 
 
+def start_eagerly(loop: asyncio.AbstractEventLoop, work: Any, **_: Any) -> asyncio.Task[Any]:
+    """A task factory that ignores the option eager_start."""
+    return asyncio.Task(work, loop=loop, eager_start=True)
+
+
+class Renewing(unittest.TestCase):
+    @simulated
+    async def test_holds_are_renewed_under_any_task_factory(self, client: Client, server: Server) -> None:
+        for factory in asyncio.eager_task_factory, start_eagerly:
+            asyncio.get_running_loop().set_task_factory(factory)
+            async with client.mutex("a", ttl=3), client.lease(3):
+                await asyncio.sleep(30)
+            await asyncio.sleep(1)  # the planner ends
+
+    @simulated
+    async def test_holds_are_lost_if_the_planner_is_cancelled(self, client: Client, server: Server) -> None:
+        for has_begun in False, True:
+            hold = await client.mutex("a", ttl=3).acquire()
+            if has_begun:
+                await asyncio.sleep(0.1)
+            for task in asyncio.all_tasks() - {asyncio.current_task()}:
+                task.cancel()
+            self.assertTrue(await hold.wait(0.1))
+            self.assertRaisesRegex(kahuna.LostError, "was stopped", hold.check)
+        self.assertFalse(await (await client.mutex("a", ttl=3).acquire()).wait(30), "no new planner has started")
+
+    @simulated
+    async def test_holds_are_lost_if_a_sender_fails(self, client: Client, server: Server) -> None:
+        def fail(command: list[str]) -> Any:
+            if command[0] == "LOCKINFO":
+                raise ZeroDivisionError
+            return NotImplemented
+
+        lease = await client.lease(3)
+        for first_reply in None, "TRYAGAIN no":  # the second makes a sender of parts fail
+            server.script = fail
+            server.on("LOCKINFO", first_reply, times=0 if first_reply is None else 1)
+            hold = await client.mutex("a", lease=lease).acquire()  # its check has no deadline
+            self.assertTrue(await hold.wait(3))
+            self.assertRaisesRegex(kahuna.LostError, "was stopped: ZeroDivisionError", hold.check)
+        self.assertTrue(lease.valid)
+        self.assertEqual(client._pool.checker._senders, 0)
+
+
 class Loss(unittest.TestCase):
+    @simulated
+    async def test_a_release_reports_a_loss_that_it_finds(self, client: Client, server: Server) -> None:
+        for grant, release, gone in (
+            (client.mutex("a").acquire, "UNLOCK", 0),
+            (client.lease, "LEASE REVOKE", None),
+            (client.lease, "LEASE REVOKE", ADOPTED),
+            (lambda: client.election("e").campaign("me"), "LEASE REVOKE", 1),
+        ):
+            held = await grant()
+            server.on(release, gone, times=1)
+            with self.assertRaisesRegex(kahuna.LostError, "had ended before its release"):
+                await held.release()
+            await held.release()
+
+    @simulated
+    async def test_a_repeated_release_is_no_loss(self, client: Client, server: Server) -> None:
+        for grant, release, gone in (client.mutex("a").acquire, "UNLOCK", 0), (client.lease, "LEASE REVOKE", None):
+            held = await grant()
+            server.on(release, gone)
+            server.on(release, "UNCERTAIN timed out", times=1)
+            await held.release()
+
+    @simulated
+    async def test_a_release_does_not_repeat_a_loss(self, client: Client, server: Server) -> None:
+        server.on("LOCKEXTEND", None)
+        server.on("UNLOCK", 0)
+        hold = await client.mutex("a").acquire()
+        await hold.wait()
+        await hold.release()
+
     @simulated
     async def test_ttl_counts_from_before_the_grant_was_requested(self, client: Client, server: Server) -> None:
         await client.get("opens a connection")

@@ -2,6 +2,7 @@ package lockrun
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,8 @@ func (l fakeLock) Expiry() time.Time         { return time.Now().Add(time.Hour) 
 func (l fakeLock) Renewed() <-chan time.Time { return l.renewed }
 func (l fakeLock) RenewUntilReleased()       {}
 
-// holdMain runs its arguments under a fakeLock. The outermost holder's PID is in $HOLDER.
+// holdMain runs its arguments under a fakeLock. The outermost holder's PID is in $HOLDER. If $GONE is set, it is
+// the OnLost policy, and the release finds the lock gone.
 func holdMain() int {
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGALRM)
 	defer cancel()
@@ -70,12 +72,15 @@ func holdMain() int {
 		l.renewed <- ends // The holder has now sent the first.
 		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	}()
-	o := Options{TTL: time.Hour, Grace: time.Minute, OnLost: Term, Command: os.Args[1:], Log: os.Stderr,
+	o := Options{TTL: time.Hour, Grace: time.Minute, OnLost: cmp.Or(OnLost(os.Getenv("GONE")), Term), Command: os.Args[1:], Log: os.Stderr,
 		Environ: append([]string{fmt.Sprint("HOLDER=", os.Getpid())}, os.Environ()...)}
 	return exit.Code(run(context.Background(), o, func(context.Context, *client.Pool, *messageLog) (*held, error) {
 		return &held{renewer: l, noun: "lock", ttl: o.TTL, registration: fakeRegistration(), release: func(releasing context.Context) error {
 			if ctx.Err() != nil {
 				<-releasing.Done() // After a loss, the release must not wait for the cluster.
+			}
+			if os.Getenv("GONE") != "" {
+				return client.ErrLost
 			}
 			_, err := fmt.Println("released")
 			return err

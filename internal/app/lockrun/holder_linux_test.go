@@ -163,3 +163,15 @@ func TestAsProcessOne(t *testing.T) {
 		})
 	}
 }
+
+func TestReleaseFindsTheLockGone(t *testing.T) {
+	for job, want := range map[string]string{
+		`GONE=term hold true`:                  "74",
+		`GONE=kill hold false`:                 "74",
+		`GONE=continue hold sh -c 'exit 3'`:    "3",
+		`GONE=term hold sh -c 'kill -TERM $$'`: "143",
+	} {
+		s := newScript(t, false, `echo $$; `+job+` 2>log; echo $?; grep -c 'was lost before its release' log`).start()
+		s.ends(want + " 1")
+	}
+}

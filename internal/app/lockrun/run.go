@@ -111,7 +111,14 @@ func (j *holder) run(ctx context.Context, o Options, acquire acquirer) error {
 	}
 	cancelled := err != nil || slices.Contains(ending, os.Signal(syscall.Signal(status-128)))
 	interrupted, failed := release(ctx, h, j.signals, cancelled)
-	if failed != nil && err == nil {
+	switch {
+	case failed == nil || err != nil:
+	case errors.Is(failed, client.ErrLost):
+		j.log.print(fmt.Sprintf("the %s was lost before its release, so check the command's result: %v", h.noun, failed))
+		if o.OnLost != Continue && !cancelled {
+			status = exit.Lost
+		}
+	default:
 		j.log.print(fmt.Sprintf("failed to release the %s; it expires within %v: %v", h.noun, o.TTL, failed))
 	}
 	if interrupted && !j.interrupted { // The command had no chance to handle this Ctrl-C.

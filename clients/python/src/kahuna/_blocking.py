@@ -54,7 +54,10 @@ class _Renewable[R: Renewable]:
         self._core.on_lost(callback)
 
     def release(self) -> None:
-        """Stop renewing and release it. After an error it ends with its TTL at the latest."""
+        """Stop renewing and release it. After an error it ends with its TTL at the latest.
+
+        It raises LostError if it was still valid here, but had ended on the server.
+        """
         run_blocking(self._core.release())
 
     def __enter__(self) -> Self:

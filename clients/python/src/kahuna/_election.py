@@ -62,7 +62,7 @@ class Leadership(Hold):
             always = False
 
     async def _free(self, timeout: float) -> bool:
-        await self._lease.release()
+        await self._lease._release(brief=False)
         return not self._lease._ended_early
 
     async def proclaim(self, value: Arg) -> None:

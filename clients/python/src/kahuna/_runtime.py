@@ -51,14 +51,14 @@ class Runtime(Protocol):
     def attach(self) -> bool:
         """Prepare a request. Return False if the existing connections can no longer be used."""
 
-    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
-        """Run work in the background. Return False if no thread can start."""
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object] = lambda: None) -> bool:
+        """Run work in the background. Return False if no thread can start.
+
+        then is called after the work, however that ends, even if the program cancels its task before it has begun.
+        """
 
     def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
-        """Like spawn, for work that starts so often that a signal or a cancellation is likely to interrupt a start.
-
-        then is called after the work, even if the program cancels its task before it has begun.
-        """
+        """Like spawn, for work that starts so often that a signal or a cancellation is likely to interrupt a start."""
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
         """Call a blocking function in a new thread. Return a wait for its end, or None if no thread can start.
@@ -173,8 +173,8 @@ class ThreadRuntime:
     def attach(self) -> bool:
         return True
 
-    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
-        return _start_thread(lambda: run_blocking(work()))
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object] = lambda: None) -> bool:
+        return _start_thread(lambda: run_blocking(work()), then)
 
     def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
         if _is_patched():
@@ -251,8 +251,12 @@ class AsyncRuntime:
         return False
 
     def _start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Start a task whose error matters only if somebody waits for it."""
-        task = asyncio.create_task(work)
+        """Start a task whose error matters only if somebody waits for it.
+
+        The callers rely on the task starting after they return. The loop's task factory could start it at once, as
+        asyncio.eager_task_factory does, and need not accept the option eager_start. So it is not used.
+        """
+        task = asyncio.Task(work, loop=asyncio.get_running_loop())
         self._tasks.add(task)
         task.add_done_callback(self._forget)
         return task
@@ -262,13 +266,12 @@ class AsyncRuntime:
         if not task.cancelled():
             task.exception()
 
-    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> bool:
-        self._start(work())
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object] = lambda: None) -> bool:
+        self._start(work()).add_done_callback(lambda _: then())
         return True
 
     def spawn_atomically(self, work: Callable[[], Coroutine[Any, Any, None]], then: Callable[[], object]) -> bool:
-        self._start(work()).add_done_callback(lambda _: then())
-        return True
+        return self.spawn(work, then)
 
     def offload(self, function: Callable[[], None]) -> Callable[[float], Awaitable[bool]] | None:
         loop = asyncio.get_running_loop()
