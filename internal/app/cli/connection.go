@@ -111,7 +111,7 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	if err != nil {
 		return o, usage(fmt.Errorf("--addr: %w", err))
 	}
-	if err := c.checkEmptyVariables(url); err != nil {
+	if err := c.checkSelectingVariables(url); err != nil {
 		return o, err
 	}
 	o.User, o.Password, err = c.credentials(url)

@@ -37,3 +37,22 @@ func TestEmptyValueSelectsNoDefault(t *testing.T) {
 	expect("KAHUNA_USER=", "kv get k --addr redis://app:pw@"+s.addr, 0)
 	expect("KAHUNA_PASSWORD=", "kv get k --password=", 0)
 }
+
+func TestMisspelledVariableSelectsNoDefault(t *testing.T) {
+	s := startKV(t)
+	s.output("kv set k v")
+	for variable, flag := range map[string]string{
+		"KAHUNA_ADRR": "--addr=" + s.addr, "KAHUNA_ADR": "--addr=" + s.addr, "KAHUNA_ADDRESS": "--addr=" + s.addr,
+		"KAHUNA_DBS": "--db=0", "KAHUNA_USERNAME": "--user=default --password=any", "KAHUNA_USRE": "--user=default --password=any",
+		"KAHUNA_ID": "", "KAHUNA_LEADER": "", "KAHUNA_DB_SERVICE_HOST": "", "KAHUNA_USER_GROUP": "",
+	} {
+		environ := []string{"KAHUNA_LISTEN=" + s.addr, variable + "=1"}
+		code, _, log := command(environ, "kv", "get", "k")
+		if refused := code == exit.Usage && strings.Contains(log, variable+" is unknown"); refused != (flag != "") {
+			t.Errorf("%s: exit %d, logged %q", variable, code, log)
+		}
+		if code, _, log := command(environ, strings.Fields("kv get k "+flag)...); code != 0 {
+			t.Errorf("%s with %q: exit %d, logged %q", variable, flag, code, log)
+		}
+	}
+}

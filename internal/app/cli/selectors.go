@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/xrash/smetrics"
+
 	"kahuna/internal/app/config"
 )
 
@@ -26,17 +28,31 @@ func (c *invocation) checkEmptyFlags() error {
 	return nil
 }
 
-// checkEmptyVariables refuses an empty variable for the address, the database or the user, unless a flag or the URL
-// overrides it.
-func (c *invocation) checkEmptyVariables(url access) error {
+// checkSelectingVariables refuses an empty or misspelled variable for the address, the database or the user, unless
+// something else selects that.
+func (c *invocation) checkSelectingVariables(url access) error {
 	inURL := map[string]bool{"db": url.db != "", "user": url.user != ""}
+	unknown := c.unknownVariables()
 	for _, flag := range []string{"addr", "db", "user"} {
 		name := config.EnvName(flag)
-		exists := slices.ContainsFunc(c.environ, func(entry string) bool { return strings.HasPrefix(entry, name+"=") })
 		overridden := c.IsSet(flag) || c.overrides(flag) || inURL[flag]
-		if exists && !overridden && isBlank(c.getenv(name)) {
+		if overridden || !isBlank(c.getenv(name)) {
+			continue
+		}
+		if slices.ContainsFunc(c.environ, func(entry string) bool { return strings.HasPrefix(entry, name+"=") }) {
 			return usage(fmt.Errorf("%s is empty; give it a value, or unset it to use the default", name))
+		}
+		if i := slices.IndexFunc(unknown, func(other string) bool { return misspells(other, flag) }); i >= 0 {
+			return usage(fmt.Errorf("the environment variable %s is unknown; did you mean %s? Correct or unset it, or pass --%s", unknown[i], name, flag))
 		}
 	}
 	return nil
+}
+
+// misspells reports whether a variable is that of a flag with one slip, or with a longer word, as in KAHUNA_ADDRESS.
+// These names are too short for text.Closest.
+func misspells(variable, flag string) bool {
+	word := strings.ToLower(variable[len(config.EnvPrefix):])
+	isLonger := strings.HasPrefix(word, flag) && !strings.Contains(word, "_")
+	return isLonger || smetrics.WagnerFischer(word, flag, 1, 1, 2) <= len(flag)/2
 }
