@@ -96,6 +96,7 @@ type referenceLease struct {
 const (
 	leaseEnded    = "!has ended"
 	anotherHolder = "!another holder"
+	rolledBack    = "!the transaction was rolled back"
 )
 
 // otherHolder reports whether a request names a holder that its lease does not have.

@@ -184,13 +184,9 @@ func inner(reply *resp.Reply, n int) []*resp.Reply {
 	return reply.Parts
 }
 
-// interactive sends commands between BEGIN and end.
+// interactive sends commands between BEGIN and end. The last reply is that to end.
 func interactive(c *pipeClient, lines []string, end string) []*resp.Reply {
-	replies := c.try(slices.Concat([]string{"BEGIN"}, lines, []string{end})...)
-	if last := replies[len(replies)-1]; last.Err() != "" {
-		return inner(last, len(lines))
-	}
-	return replies[1 : len(replies)-1]
+	return c.try(slices.Concat([]string{"BEGIN"}, lines, []string{end})...)[1:]
 }
 
 var carriers = []carrier{

@@ -261,25 +261,34 @@ func (g *optionGame) send(c carrier, group []*request) {
 	g.history = append(g.history, "(end of the group)")
 	now := time.Now()
 	replies := c.send(g.client, lines)
-	m := g.model
-	if c.name == "ROLLBACK" {
-		m = m.clone()
-	}
+	m, before := g.model, g.model.clone()
+	isInteractive, doomed := c.name == "COMMIT" || c.name == "ROLLBACK", false
 	if c.atomic {
 		m.transaction = len(g.history)
 		defer func() { m.transaction = 0 }()
 	}
 	for i, r := range group {
 		prediction := "!not allowed in a transaction"
-		if !c.transaction || !r.refusedInTransaction() {
+		if doomed {
+			prediction = rolledBack
+		} else if !c.transaction || !r.refusedInTransaction() {
 			prediction = m.apply(r, circumstances{now, len(g.queues[r.args["name"]]) > 0}, replies[i])
 		}
+		doomed = isInteractive && strings.HasPrefix(prediction, "!")
 		if !c.transaction && prediction == "nil" && slices.Contains(r.words, "WAIT") {
 			g.endWait(g.enqueue(r), r, time.Now())
 		}
 		g.compare(r.line, prediction, replies[i])
 		if r.command == "lock" && replies[i].Int > 0 {
 			g.oldTokens = append(g.oldTokens[max(0, len(g.oldTokens)-8):], replies[i].Int)
+		}
+	}
+	if doomed || c.name == "ROLLBACK" {
+		*m = *before
+	}
+	if c.name == "COMMIT" {
+		if end := replies[len(group)]; doomed && !predicts(rolledBack, end) || !doomed && end.Err() != "" {
+			g.fail("COMMIT returned %s; a command has failed: %t", plain(end), doomed)
 		}
 	}
 }
