@@ -34,14 +34,14 @@ func (t *tree) add(e *entry) {
 	}
 }
 
-// separators end the levels of a name.
-const separators = "/:."
+// separators end the levels of a name. A prefix that ends with one of wordSeparators also ends where its author means it to.
+const separators, wordSeparators = "/:.", "_-"
 
 // ownPrefix returns the prefix of the tree that the keys of the file form. That is longer than t.prefix if t.prefix ends
 // inside a level, and all keys complete that level in the same way. The other names under t.prefix then belong to
 // neighbouring trees, as config-prod/db does for the prefix config and a file with keys under config/.
 func (t *tree) ownPrefix() string {
-	if strings.ContainsAny(t.prefix[len(t.prefix)-1:], separators) {
+	if strings.ContainsAny(t.prefix[len(t.prefix)-1:], separators+wordSeparators) {
 		return t.prefix
 	}
 	own := ""

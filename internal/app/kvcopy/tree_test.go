@@ -51,6 +51,8 @@ func TestReplaceSparesNeighbours(t *testing.T) {
 		{"config", "config/a/a", "config/b", false},
 		{"config/", "config/a/a", "config/b/a", false},
 		{"config", "config/a config-test/a", "config-prod/db", false},
+		{"flag_", "flag_search.on", "flag_beta.on", false},
+		{"config-", "config-test/a", "config-prod/a", false},
 		{"flag", "flag1 flag2", "flag3", false},
 	} {
 		f.do("FLUSHDB")
