@@ -65,6 +65,9 @@ class Leadership(Hold):
         await self._lease._release(brief=False)
         return not self._lease._ended_early
 
+    def _released_parts(self) -> str:
+        return f"{self._what} or the leader's key"
+
     async def proclaim(self, value: Arg) -> None:
         """Publish a new value. After UncertainError, the leader goes on trying in the background."""
         previous, self._value = self._value, encode(value)
