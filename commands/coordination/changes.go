@@ -222,7 +222,7 @@ func writeChangeValue(w *resp.Writer, space op.Space, it *op.Item) error {
 		if err != nil {
 			return fmt.Errorf("%w: cannot decode the stored state of lock '%s'", router.ErrFault, command.QuoteArg(it.Key, 128))
 		}
-		writePastLock(w, it.Key, &l, it.TS)
+		writeLock(w, it.Key, &l, nil, func(h op.Hold) any { return h.TTLMilli })
 	default:
 		return command.WriteTyped(w, it.Type, it.Value)
 	}

@@ -190,14 +190,14 @@ func parseLockInfo(p *command.Parser) command.Request {
 	})
 }
 
-func replyHistoricalLock(name []byte) command.ReplyFunc {
-	return command.IfFound(func(w *resp.Writer, a command.ReplyInput) { writePastLock(w, name, a.First().Lock, a.Now) })
-}
-
-// writePastLock writes a lock's stored state at an earlier time. The number of waiters is nil, because queues are not
+// replyHistoricalLock writes a lock's state at an earlier time. The number of waiters is nil, because queues are not
 // stored. The remaining times are lower bounds, because a TTL runs on the leader's clock and never ends early.
-func writePastLock(w *resp.Writer, name []byte, l *op.LockState, at op.Timestamp) {
-	writeLock(w, name, l, nil, func(h op.Hold) any { return max(0, h.TTLMilli-(at.UnixMilli()-h.Granted.UnixMilli())) })
+func replyHistoricalLock(name []byte) command.ReplyFunc {
+	return command.IfFound(func(w *resp.Writer, a command.ReplyInput) {
+		writeLock(w, name, a.First().Lock, nil, func(h op.Hold) any {
+			return max(0, h.TTLMilli-(a.Now.UnixMilli()-h.Granted.UnixMilli()))
+		})
+	})
 }
 
 // lockMode returns the mode and the number of permits as replies show them.
@@ -211,12 +211,12 @@ func lockMode(l *op.LockState) (mode string, permits uint32) {
 	return "exclusive", 1
 }
 
-func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting any, remaining func(op.Hold) any) {
+func writeLock(w *resp.Writer, name []byte, l *op.LockState, waiting any, ttl func(op.Hold) any) {
 	mode, permits := lockMode(l)
 	holders := command.WriterFunc(func(w *resp.Writer) {
 		w.Array(len(l.Holds))
 		for _, h := range l.Holds {
-			fields := command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", remaining(h)}}
+			fields := command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", ttl(h)}}
 			if h.Lease != 0 {
 				fields = command.Map{{"owner", h.Owner}, {"token", h.Token}, {"ttl-ms", -1}, {"lease", h.Lease}}
 			}

@@ -166,7 +166,7 @@ func inForm(form string, commands [][]string) [][]string {
 	}
 	var keys, args []string
 	var assertions [][]string
-	writes := []string{"MSET"} // BEGIN goes on after a failed write, so one command makes them all.
+	writes := []string{"MSET"} // A server of 1.10.0 goes on after a failed write in BEGIN, so one command makes them all.
 	for _, words := range commands {
 		keys, args = append(keys, words[1]), append(args, words[0], words[2])
 		if words[0] == "SET" {

@@ -25,7 +25,7 @@ func TestRepliesAboutThePastOmitWhatOnlyTheLeaderKnew(t *testing.T) {
 		}
 		firstHold := fmt.Sprint("token ", token, " ttl-ms ")
 		expect("LOCKINFO l ASOF "+then, "waiting nil", firstHold+"540000")
-		expect("KCHANGES l LOCKS SINCE "+token, "waiting nil", firstHold+"540000")
+		expect("KCHANGES l LOCKS SINCE "+token, "waiting nil", firstHold+"600000")
 		c.do("BEGIN READONLY ASOF " + then)
 		expect("LOCKINFO l", "waiting nil", firstHold+"nil")
 		expect("LEASE INFO "+lease, "ttl-ms nil")
