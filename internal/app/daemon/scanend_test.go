@@ -41,7 +41,8 @@ func jobNames(from, count int) (names []string) {
 // Between two pages, the oldest jobs end, and as many with higher IDs begin. The scan alternates between two nodes.
 func TestScansEndWhileNamesArriveAheadOfTheCursor(t *testing.T) {
 	const jobs, pagesMax = 600, 100
-	simulate(t, configWith(t), 2, func(s *simulated) {
+	// The small memtable of the quick suite, which no server has, cannot hold the pages that one pipeline writes here.
+	simulate(t, configWith(t, "memtable-bytes", "32mb"), 2, func(s *simulated) {
 		clients, permanent := []*pipeClient{s.dial(0), s.dial(1)}, []string{"cron", "job:", "job:~", "worker"}
 		for _, typ := range scannedTypes {
 			writer := clients[0]
@@ -52,6 +53,9 @@ func TestScansEndWhileNamesArriveAheadOfTheCursor(t *testing.T) {
 					t.Fatalf("%s: the scan has not ended after %d pages", typ.scan, page)
 				}
 				reply := clients[page%2].do(fmt.Sprintf(typ.scan, cursor))
+				if t.Failed() {
+					return
+				}
 				cursor = reply.Parts[0].Text
 				for _, name := range reply.Parts[1].Parts {
 					seen[strings.TrimPrefix(name.Text, "{k}")] = true
