@@ -25,9 +25,10 @@ var patches = []patch{
 	{"runtime/synctest.go", "bubble := &synctestBubble{", "$ replay: newReplayState(gp),"},
 	{"runtime/synctest.go", "total := bubble.total", `$; println("` + digestPrefix + `", hex(bubble.replay.digest))`},
 	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {", "$ if gp.bubble.replayHold(gp) { return };"},
-	{"runtime/proc.go", "\n\tif bubble != nil {\n\t\tbubble.decActive()", "$; bubble.replayPass(gp)"},
+	{"runtime/proc.go", "\n\tif bubble != nil {\n\t\tbubble.decActive()", "\nbubble.replayPass(gp)$"}, // in park_m
 	{"runtime/proc.go", "func goexit0(gp *g) {", "$ gp.bubble.replayPass(gp);"},
 	{"runtime/proc.go", "if preempted && sched.gcwaiting.Load() {", "if !preempted && gp.bubble.replayRequeue(gp) { schedule() }; $"},
+	{"runtime/proc.go", "\t}\n\tgoschedImpl(gp, false)", "\t}\n\tgoschedImpl(gp, true)"}, // goschedguarded_m serves preemption.
 	{"runtime/coro.go", "setGNoWB(&mp.curg, gnext)", "$; if gnext.bubble != nil { gnext.bubble.replay.turn.set(gnext) }"},
 	{"runtime/mgc.go", "\nfunc GC() {", "$ bubble := getg().bubble; getg().bubble = nil; defer func() { getg().bubble = bubble }();"},
 	{"internal/sync/mutex.go", "starvationThresholdNs = 1e6", "starvationThresholdNs = 1e18"},

@@ -18,19 +18,20 @@ func (r *replayRand) next() uint64 {
 }
 
 var (
-	replaySeed    uint64
-	replayOutside replayRand // for goroutines outside bubbles
+	replayOutside replayRand // for goroutines outside bubbles, whose order is not fixed
+	replayBubbles replayRand // for the seeds of bubbles
 )
 
-// replayBegin seeds the generator of a test. The result does not depend on the tests that ran before.
+// replayBegin seeds the generators of a test. The result does not depend on the tests that ran before.
 //
 //go:linkname replayBegin
 func replayBegin(test string) {
-	replaySeed, _ = strconv.ParseUint(gogetenv("REPLAY_SEED"), 10, 64)
-	replayOutside = replayRand(replaySeed)
+	seed, _ := strconv.ParseUint(gogetenv("REPLAY_SEED"), 10, 64)
+	replayBubbles = replayRand(seed)
 	for i := range len(test) {
-		replayOutside = replayRand(replayOutside.next() + uint64(test[i]))
+		replayBubbles = replayRand(replayBubbles.next() + uint64(test[i]))
 	}
+	replayOutside = replayRand(replayBubbles.next())
 }
 
 // replaySource returns the generator of the caller.
@@ -69,7 +70,7 @@ type replayState struct {
 }
 
 func newReplayState(root *g) replayState {
-	r := &replayOutside
+	r := &replayBubbles
 	return replayState{rand: replayRand(r.next()), turn: root.guintptr(), yieldPeriod: 2 << (r.next() % 8), shufflePeriod: 1 << (r.next() % 5)}
 }
 
