@@ -33,8 +33,7 @@ var patches = []patch{
 	{"runtime/mgc.go", "\nfunc GC() {", "$ bubble := getg().bubble; getg().bubble = nil; defer func() { getg().bubble = bubble }();"},
 	{"internal/sync/mutex.go", "starvationThresholdNs = 1e6", "starvationThresholdNs = 1e18"},
 
-	// A goroutine can lose the turn before it uses a channel or a mutex. The mutex of the pools is an exception, because
-	// its use depends on the garbage collector.
+	// A goroutine can lose the turn before it uses a channel or a mutex.
 	{"runtime/chan.go", "block bool, callerpc uintptr) bool {", "$ replayYield();"},
 	{"runtime/chan.go", "block bool) (selected, received bool) {", "$ replayYield();"},
 	{"runtime/chan.go", "func closechan(c *hchan) {", "$ replayYield();"},
@@ -43,6 +42,9 @@ var patches = []patch{
 	{"sync/mutex.go", "m.mu.Unlock()", "$; replayYield()"},
 	{"sync/rwmutex.go", "func (rw *RWMutex) RLock() {", "$ replayYield();"},
 	{"sync/runtime.go", "\nfunc throw(", "\n//go:linkname replayYield runtime.replayYield\nfunc replayYield()$"},
+
+	// Only runtime.GC empties the pools, and their mutex does not yield.
+	{"runtime/mgc.go", "if poolcleanup != nil {", "if poolcleanup != nil && work.userForced {"},
 	{"sync/pool.go", "allPoolsMu.Lock()", "allPoolsMu.mu.Lock()"},
 	{"sync/pool.go", "allPoolsMu.Unlock()", "allPoolsMu.mu.Unlock()"},
 

@@ -45,7 +45,7 @@ func replaySource() *replayRand {
 }
 
 // replayPeek returns a random number without advancing the generator. Maps use it, because the number of maps that
-// caches and pools create depends on the garbage collector.
+// a cache creates depends on the subtests that ran before.
 func replayPeek() uint64 {
 	r := *replaySource()
 	return r.next()
