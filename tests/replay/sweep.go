@@ -18,7 +18,11 @@ import (
 // digestPrefix begins the line that the runtime prints at the end of each bubble, with a hash of its schedule.
 const digestPrefix = "schedule:"
 
-var digests = regexp.MustCompile(digestPrefix + ` 0x\w+\n`)
+var (
+	digests = regexp.MustCompile(digestPrefix + ` 0x\w+\n`)
+	// progress matches the lines that -test.v adds. The flag is always set, because a panic discards buffered messages.
+	progress = regexp.MustCompile(`(?m)^ *(=== [A-Z]+|--- PASS|--- SKIP|` + digestPrefix + `).*\n`)
+)
 
 // test is a top-level test function. Each of its runs is a process, so that no run depends on another test.
 type test struct {
@@ -73,15 +77,13 @@ func (s *sweep) runNext(ctx context.Context) bool {
 	t.spent += time.Since(began) - whileRunning
 	if s.verbose {
 		fmt.Print(out)
+		out = ""
 	}
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
 		t.failed = true
-		if !s.verbose {
-			fmt.Print(digests.ReplaceAllString(out, ""))
-		}
-		fmt.Printf("FAIL %s: %v; to repeat:\n    %s\n", t.name, err, s.command(t, seed))
+		fmt.Printf("%sFAIL %s: %v; to repeat:\n    %s\n", progress.ReplaceAllString(out, ""), t.name, err, s.command(t, seed))
 	case len(schedule) == 0:
 		t.realTime = true
 	default:
@@ -109,8 +111,14 @@ func (s *sweep) pattern(t *test) string {
 
 // command returns the command that repeats one run.
 func (s *sweep) command(t *test, seed uint64) string {
-	command := fmt.Sprintf("go run ./tests/replay -short=%t -twice=%t -seed %d -run '%s' %s", s.short, s.twice, seed, s.pattern(t), relative(t.dir))
-	command = strings.NewReplacer(" -short=false", "", " -twice=false", "", "=true -", " -").Replace(command)
+	command := "go run ./tests/replay"
+	if s.short {
+		command += " -short"
+	}
+	if s.twice {
+		command += " -twice"
+	}
+	command += fmt.Sprintf(" -seed %d -run '%s' %s", seed, s.pattern(t), relative(t.dir))
 	if len(s.testFlags) > 0 {
 		command += " -args '" + strings.Join(s.testFlags, "' '") + "'"
 	}
@@ -130,7 +138,10 @@ func (s *sweep) report() error {
 	}
 	fmt.Printf("%d passed, %d failed\n", runs, failed)
 	if failed > 0 {
-		return fmt.Errorf("%d tests have failed", failed)
+		return fmt.Errorf("%d of the tests have failed", failed)
+	}
+	if runs == 0 && s.run != "" {
+		return fmt.Errorf("no test that matches %q has run in virtual time; check -run, -short and the packages", s.run)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package nodesim
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/op"
+	"kahuna/tests/checker/history"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
@@ -49,7 +51,7 @@ func eachSeed(t *testing.T, n int, run func(t *testing.T, seed uint64)) {
 			t.Parallel()
 			defer func() {
 				if t.Failed() {
-					t.Logf("to repeat: go test ./tests/sim/nodesim -run '%s$' -seed %d -count 5", test, seed)
+					t.Logf("to find an order of goroutines that fails: go run ./tests/replay -seeds 20 -run '%s$' ./tests/sim/nodesim -args -seed %d", test, seed)
 				}
 			}()
 			run(t, seed)
@@ -123,9 +125,19 @@ func checkMixed(t *testing.T, seed uint64, r mixedRun) workload.Counts {
 	if err := os.Remove(kept); err != nil {
 		t.Error(err)
 	}
+	t.Attr("history", digestOf(w.load.Events()))
 	counts := w.counts()
 	counts.Add(coverage(w.load.Events()))
 	return counts
+}
+
+// digestOf returns a hash of all calls with their times and results, by which tests/replay compares runs.
+func digestOf(events []*history.Event) string {
+	hash := sha256.New()
+	for _, e := range events {
+		fmt.Fprintln(hash, e)
+	}
+	return fmt.Sprintf("%d calls, %x", len(events), hash.Sum(nil))
 }
 
 // clientsOfEachKind is the number of clients that wait for the router's timeout, and also of those that give up

@@ -63,15 +63,20 @@ type replayState struct {
 	rand     replayRand
 	turn     guintptr // zero if no goroutine is runnable
 	runnable gQueue   // the goroutines that wait for the turn, the last woken first
-	// The bubble draws the following periods once, so that seeds also differ in the kind of their schedule.
+	stalled  gList    // the goroutines that wait until no other is runnable, the last stalled first
+	stalling bool     // the pending Gosched is a stall
+	digest   replayRand
+
+	// The bubble draws these parameters once, so that seeds also differ in the kind of their schedule.
 	yieldPeriod   uint64 // one in this many operations on channels and mutexes yields
 	shufflePeriod uint64 // one in this many turns goes to a random goroutine instead of the first
-	digest        replayRand
+	stalls        bool   // a yield is a stall, which can last as long as a whole commit
 }
 
 func newReplayState(root *g) replayState {
 	r := &replayBubbles
-	return replayState{rand: replayRand(r.next()), turn: root.guintptr(), yieldPeriod: 2 << (r.next() % 8), shufflePeriod: 1 << (r.next() % 5)}
+	return replayState{rand: replayRand(r.next()), turn: root.guintptr(),
+		yieldPeriod: 2 << (r.next() % 8), shufflePeriod: 1 << (r.next() % 5), stalls: r.next()%3 > 0}
 }
 
 // replayHold takes a goroutine that has become runnable. It returns false if the goroutine has the turn.
@@ -89,8 +94,12 @@ func (b *synctestBubble) replayPass(from *g) {
 	if b == nil || b.replay.turn.ptr() != from {
 		return
 	}
-	const window = 256 // bounds the cost of a turn
+	const window = 256       // bounds the cost of a turn
+	const resumePeriod = 512 // ends a stall even if other goroutines poll for its end
 	s := &b.replay
+	if !s.stalled.empty() && (s.runnable.empty() || s.rand.next()%resumePeriod == 0) {
+		s.runnable.push(s.stalled.pop())
+	}
 	var skipped gList
 	if s.runnable.size > 1 && s.rand.next()%s.shufflePeriod == 0 {
 		for range s.rand.next() % uint64(min(s.runnable.size, window)) {
@@ -112,6 +121,12 @@ func (b *synctestBubble) replayRequeue(gp *g) bool {
 	if b == nil || b.replay.turn.ptr() != gp {
 		return false
 	}
+	if b.replay.stalling {
+		b.replay.stalling = false
+		b.replay.stalled.push(gp)
+		b.replayPass(gp)
+		return true
+	}
 	b.replayPass(gp)
 	b.replay.runnable.pushBack(gp)
 	b.replayPass(nil)
@@ -125,6 +140,7 @@ func replayYield() {
 	gp := getg()
 	canYield := gp.bubble != nil && gp == gp.m.curg && gp.m.locks == 0
 	if canYield && gp.bubble.replay.rand.next()%gp.bubble.replay.yieldPeriod == 0 {
+		gp.bubble.replay.stalling = gp.bubble.replay.stalls
 		Gosched()
 	}
 }
