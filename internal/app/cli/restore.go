@@ -224,7 +224,8 @@ func loadOptions(c *invocation, doing string) (o backup.LoadOptions, err error) 
 		return o, usage(errors.New("missing --sequence-skip, without which sequences would repeat the last numbers of the old cluster. " +
 			"Pass --sequence-skip N, where N exceeds how many numbers any sequence, even a new one, has issued in the lost writes, or 0 if none has issued any"))
 	}
-	if o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64); err != nil {
+	o.SequenceSkip, err = strconv.ParseUint(c.String("sequence-skip"), 10, 64)
+	if err != nil {
 		return o, usage(fmt.Errorf("--sequence-skip: %q is not a number of values; use a whole number from 0", c.String("sequence-skip")))
 	}
 	o.ResetClock = c.Bool("reset-clock")

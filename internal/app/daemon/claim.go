@@ -58,7 +58,8 @@ func claimError(path, reason string) error {
 // a key of this node, so a claim needs no proof.
 func (k *kahunaNode) noteClaim(identity *membership.Identity, addr string, proven bool) {
 	needsProof := *k.password.Load() != "" || identity.Protected()
-	if needsProof && !proven || !identity.IsFounder() || !k.isAlone(identity) {
+	lacksProof := needsProof && !proven
+	if lacksProof || !identity.IsFounder() || !k.isAlone(identity) {
 		return
 	}
 	reason := fmt.Sprintf("the node at %q belongs to a cluster that has a member at this node's address", addr)

@@ -52,7 +52,8 @@ func (k *kahunaNode) peerKeys(identity *membership.Identity) func() ([][]byte, b
 // a lost setting does not open the peer port.
 func (k *kahunaNode) recordProtection(user *acl.User, stored bool) {
 	open := opensPeerPort(user)
-	if authenticatesPeers(k.cfg) || open && !stored || !k.node.Meta().HasState() {
+	openedBySetting := open && !stored
+	if authenticatesPeers(k.cfg) || openedBySetting || !k.node.Meta().HasState() {
 		return
 	}
 	if err := k.node.Identity().SetProtected(!open); err != nil {
@@ -62,7 +63,8 @@ func (k *kahunaNode) recordProtection(user *acl.User, stored bool) {
 
 // checkPeerProof returns an error if a node with join demands a proof from its peers, but has nothing to prove.
 func checkPeerProof(cfg *config.Config) error {
-	if !cfg.DemandsCertificates() || authenticatesPeers(cfg) || cfg.RequirePass != "" || len(cfg.Join) == 0 {
+	hasProof := authenticatesPeers(cfg) || cfg.RequirePass != ""
+	if !cfg.DemandsCertificates() || hasProof || len(cfg.Join) == 0 {
 		return nil
 	}
 	identity, err := membership.ReadIdentity(cfg.DataDir)

@@ -184,10 +184,12 @@ func loadBackups(ctx context.Context, cfg *config.Config, chain archive.Chain, o
 
 // load fills a new node with the data, the users and the settings of the backups.
 func (k *kahunaNode) load(ctx context.Context, chain archive.Chain, o backup.LoadOptions) (done Restored, err error) {
-	if done.Restored, err = backup.Load(ctx, k.node, chain, o); err != nil {
+	done.Restored, err = backup.Load(ctx, k.node, chain, o)
+	if err != nil {
 		return done, err
 	}
-	if done.Unapplied, err = k.restoreSettings(ctx, o.SequenceSkip); err != nil {
+	done.Unapplied, err = k.restoreSettings(ctx, o.SequenceSkip)
+	if err != nil {
 		return done, err
 	}
 	if err := k.settings.CatchUp(ctx); err != nil {

@@ -215,7 +215,8 @@ func (k *kahunaNode) leads(node string) bool {
 // findings returns the differences between the nodes' settings, and unsafe settings of this node, for kahuna status.
 func (k *kahunaNode) findings() (problems, warnings []string) {
 	user := k.handler.Load().Auth().Users.Default().User()
-	if k.cfg.TLSAuthClientsUser != config.TLSUserOff && !k.cfg.DemandsCertificates() && user.Open() && user.Unrestricted() {
+	optionalCertificates := k.cfg.TLSAuthClientsUser != config.TLSUserOff && !k.cfg.DemandsCertificates()
+	if optionalCertificates && user.Open() && user.Unrestricted() {
 		warnings = append(warnings, "certificates select users, but a client without one becomes the default user, which has all rights and no password; set requirepass")
 	}
 	if skip := k.handler.Load().SequenceSkip.Load(); skip > 0 {

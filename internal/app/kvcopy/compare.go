@@ -194,7 +194,8 @@ func (im *importer) decideSequence(e *entry, reply *client.Reply) (err error) {
 		return InvalidError{err}
 	}
 	// An advance alone reverts no setting.
-	e.drifted = im.Base != nil && e.outcome.writes() && !sameSettings(have, &want) && !sameSettings(have, im.baseSequences[e.Key])
+	changesSettings := e.outcome.writes() && !sameSettings(have, &want)
+	e.drifted = im.Base != nil && changesSettings && !sameSettings(have, im.baseSequences[e.Key])
 	if im.showsDiff(e) {
 		e.diff = diffSequence(e.Key, want, have)
 	}
