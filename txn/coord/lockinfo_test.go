@@ -34,3 +34,16 @@ func TestLockInfoHasTheRemainingTime(t *testing.T) {
 		}
 	})
 }
+
+// The release has removed the hold's timer before the leader completes the result of the read.
+func TestLockInfoInTheEntryOfTheRelease(t *testing.T) {
+	scripted(t, func(w *world) {
+		name, owner := []byte(w.keys[0]), []byte("me")
+		w.must(&op.LockAcquire{Name: name, Owner: owner, TTLMilli: 10_000})
+		time.Sleep(3 * time.Second)
+		out := w.must(&op.Multi{Ops: []op.Op{&op.LockInfo{Name: name}, &op.LockRelease{Name: name, Owner: owner}}})
+		if left := out[0].Sub[0].Lock.Holds[0].TTLMilli; left > 7000 || left < 6900 {
+			w.t.Errorf("the hold has %d ms left, want 7000", left)
+		}
+	})
+}

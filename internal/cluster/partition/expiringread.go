@@ -63,7 +63,7 @@ func (r *reader) readLatest(ctx context.Context, p *PreparedRead) (results []op.
 		return results, 0, err
 	}
 	if ok {
-		r.annotate(ops, results)
+		r.annotate(mvcc.Latest, ops, results)
 	} else {
 		results, expiry, err = r.readStore(ctx, mvcc.Latest, ops, p.restores)
 	}

@@ -14,6 +14,7 @@ import (
 	"kahuna/internal/cluster/partition/proposal"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/mvcc"
 	"kahuna/raftgroup"
 )
 
@@ -55,7 +56,7 @@ type proposer struct {
 	// resolving counts the goroutines that wait for the outcome of an in-doubt entry.
 	resolving sync.WaitGroup
 	// annotate adds what only the leader knows to the results of a request batch.
-	annotate func(ops []op.Op, results []op.Result)
+	annotate func(at op.Timestamp, ops []op.Op, results []op.Result)
 
 	// lastProposed is the time.Duration on the monotonic clock at which the last entry was proposed.
 	lastProposed atomic.Int64
@@ -94,7 +95,7 @@ type entry struct {
 	tracked  *trackedEntry // nil if the entry has no timestamps
 }
 
-func (pr *proposer) init(c *core, queue *proposal.Queue, latches *keyqueue.Latches, annotate func([]op.Op, []op.Result)) {
+func (pr *proposer) init(c *core, queue *proposal.Queue, latches *keyqueue.Latches, annotate func(op.Timestamp, []op.Op, []op.Result)) {
 	*pr = proposer{
 		core: c, queue: queue, latches: latches, annotate: annotate, rounds: c.cfg.Rounds,
 		appending: appendGate{onOpen: pr.gateOpened, pauses: 1},
@@ -361,7 +362,7 @@ func (pr *proposer) finishInDoubt(e entry, cause error) {
 func (pr *proposer) deliver(batches []*proposal.Pending, results []op.Result) {
 	for _, p := range batches {
 		n := len(p.Ops)
-		pr.annotate(p.Ops, results[:n])
+		pr.annotate(mvcc.Latest, p.Ops, results[:n])
 		p.Finish(results[:n:n], nil)
 		results = results[n:]
 	}

@@ -20,7 +20,7 @@ type reader struct {
 	// queue holds the resolutions of intents, for which a read may wait.
 	queue *proposal.Queue
 	// annotate adds what only the leader knows to results.
-	annotate func(ops []op.Op, results []op.Result)
+	annotate func(at op.Timestamp, ops []op.Op, results []op.Result)
 	fetcher  *timestampFetcher
 	// uncachedExpire is set if the last read that missed the cache met an expiry time. The next one
 	// then requests a timestamp in advance.
@@ -135,8 +135,7 @@ func (r *reader) readPreparedAt(ctx context.Context, at op.Timestamp, ops []op.O
 		return withoutTurn(len(ops), err)
 	}
 	if ok && r.machine.Restores() == restores {
-		estimateRemaining(at, ops, results)
-		r.annotate(ops, results)
+		r.annotate(at, ops, results)
 		return results, nil
 	}
 	results, _, err = r.readStore(ctx, at, ops, restores)
@@ -159,21 +158,6 @@ func (r *reader) readCached(ctx context.Context, at op.Timestamp, ops []op.Op) (
 		read(nil)
 	}
 	return results, expiry, ok, err
-}
-
-// estimateRemaining shortens the holds in LockInfo results by the time from their grant to a read's
-// timestamp. annotate replaces the estimate, except for a hold that was extended or released since.
-func estimateRemaining(at op.Timestamp, ops []op.Op, results []op.Result) {
-	for i, o := range ops {
-		if at == mvcc.Latest || results[i].Lock == nil || o.Kind() != op.KindLockInfo {
-			continue
-		}
-		for j := range results[i].Lock.Holds {
-			if h := &results[i].Lock.Holds[j]; h.TTLMilli > 0 { // 0 means that the hold has no time limit.
-				h.TTLMilli = max(1, h.TTLMilli-(at.UnixMilli()-h.Granted.UnixMilli()))
-			}
-		}
-	}
 }
 
 // readStore serves reads from a storage snapshot. restores is the value of Machine.Restores from
@@ -281,8 +265,7 @@ func (r *reader) readAdmitted(ctx context.Context, at op.Timestamp, ops []op.Op,
 		// a lagging replica of the neighbour. After a flush has ended, nothing hides its keys in the snapshot.
 		return nil, 0, ErrNotLeader
 	}
-	estimateRemaining(at, ops, results)
-	r.annotate(ops, results)
+	r.annotate(at, ops, results)
 	return appendAgain(results, unread), points.Expiry, nil
 }
 

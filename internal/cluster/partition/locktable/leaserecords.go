@@ -119,10 +119,12 @@ func (l *ttlTimers) counted(c *mvcc.Change) {
 }
 
 // remainingOf replaces the length in the result of a LeaseGet with the remaining time.
-func (l *ttlTimers) remainingOf(o *op.LeaseGet, res *op.Result) {
+func (l *ttlTimers) remainingOf(at op.Timestamp, o *op.LeaseGet, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.byHold[recordKey(o.Target())]; e != nil && e.granted == res.TS && !e.sealed {
 		res.SetTTLMilli(min(res.TTLMilli(), max(0, (e.ends-l.now()).Milliseconds())))
+	} else {
+		res.SetTTLMilli(l.estimate(at, res.TS, res.TTLMilli()))
 	}
 }

@@ -162,21 +162,22 @@ func (s *Table) Submit(p *proposal.Pending) error {
 }
 
 // Annotate completes LockInfo results, also inside a Multi, with what only the leader knows: the
-// remaining time of each hold and the number of waiters. It also answers LockQueue.
-func (s *Table) Annotate(ops []op.Op, results []op.Result) {
+// remaining time of each hold and the number of waiters. It also answers LockQueue, and
+// completes LeaseGet. at is the timestamp of the reads, or mvcc.Latest.
+func (s *Table) Annotate(at op.Timestamp, ops []op.Op, results []op.Result) {
 	for i, o := range ops {
 		res := &results[i]
 		if info, ok := o.(*op.LockInfo); ok && res.Lock != nil {
-			s.timers.remaining(info.Name, res.Lock)
+			s.timers.remaining(at, info.Name, res.Lock)
 			res.SetWaiters(int64(s.waiters.waiting(info.Name)))
 		} else if queue, ok := o.(*op.LockQueue); ok && res.Status == op.OK {
 			waiters, pendingGrants := s.waiters.list(queue.Name, int(queue.Limit))
 			res.Sub = waiters
 			res.SetPendingGrants(pendingGrants)
 		} else if get, ok := o.(*op.LeaseGet); ok && res.Done {
-			s.timers.remainingOf(get, res)
+			s.timers.remainingOf(at, get, res)
 		} else if m := op.MultiOf(o); m != nil && len(res.Sub) == len(m.Ops) {
-			s.Annotate(m.Ops, res.Sub)
+			s.Annotate(at, m.Ops, res.Sub)
 		}
 	}
 }

@@ -354,16 +354,30 @@ func (l *ttlTimers) follow() {
 func (l *ttlTimers) timing() bool { return len(l.byLock) > 0 || l.records > 0 }
 
 // remaining replaces the TTL of each hold in state with its remaining time.
-func (l *ttlTimers) remaining(name []byte, state *op.LockState) {
+func (l *ttlTimers) remaining(at op.Timestamp, name []byte, state *op.LockState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
 	for i := range state.Holds {
 		h := &state.Holds[i]
-		if e := l.find(name, h.Owner, h.Granted); e != nil && h.TTLMilli > 0 {
+		switch e := l.find(name, h.Owner, h.Granted); {
+		case h.TTLMilli == 0: // The hold has no time limit.
+		case e != nil:
 			h.TTLMilli = max(0, (e.ends - now).Milliseconds())
+		default:
+			h.TTLMilli = l.estimate(at, h.Granted, h.TTLMilli)
 		}
 	}
+}
+
+// estimate returns the remaining milliseconds of a grant that a read has seen, but that has no timer because it has been
+// renewed or ended since. It counts up to the read's timestamp. For mvcc.Latest it counts up to the last applied write,
+// which is not older than the one that has removed the timer.
+func (l *ttlTimers) estimate(at, granted op.Timestamp, ttlMilli int64) int64 {
+	if at == mvcc.Latest {
+		at = l.state().Last
+	}
+	return max(1, ttlMilli-max(0, at.UnixMilli()-granted.UnixMilli()))
 }
 
 // dueHeap orders timers by deadline.

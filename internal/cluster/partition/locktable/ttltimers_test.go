@@ -206,8 +206,34 @@ func TestRemaining(t *testing.T) {
 	for at, want := range map[time.Duration]int64{0: 1000, 400 * time.Millisecond: 600, time.Second: 0, time.Hour: 0} {
 		c.mono = at
 		state := op.LockState{Holds: []op.Hold{hold("o", 7, 1000)}}
-		if l.remaining([]byte("a"), &state); state.Holds[0].TTLMilli != want {
+		if l.remaining(mvcc.Latest, []byte("a"), &state); state.Holds[0].TTLMilli != want {
 			t.Errorf("after %v there are %d ms left, want %d", at, state.Holds[0].TTLMilli, want)
+		}
+	}
+}
+
+// A write can end a hold or a lease between a read and its annotation. The read must not report the whole TTL.
+func TestRemainingOfWhatHasEndedSinceTheRead(t *testing.T) {
+	at := func(milli int64) op.Timestamp { return op.FromUnixMilli(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli() + milli) }
+	for _, c := range []struct {
+		name       string
+		read, last op.Timestamp
+		want       int64
+	}{
+		{"expired", mvcc.Latest, at(1000), 1},
+		{"released", mvcc.Latest, at(400), 600},
+		{"released at once", mvcc.Latest, at(0), 1000},
+		{"read at a timestamp", at(300), at(900), 700},
+	} {
+		l := timersOn(&handClock{})
+		l.state = func() fsm.State { return fsm.State{Last: c.last} }
+		lock := op.LockState{Holds: []op.Hold{hold("o", at(0), 1000), hold("leased", at(0), 0)}}
+		l.remaining(c.read, []byte("a"), &lock)
+		lease := op.Result{TS: at(0)}
+		lease.SetTTLMilli(1000)
+		l.remainingOf(c.read, &op.LeaseGet{ID: 1}, &lease)
+		if got, want := [3]int64{lock.Holds[0].TTLMilli, lock.Holds[1].TTLMilli, lease.TTLMilli()}, [3]int64{c.want, 0, c.want}; got != want {
+			t.Errorf("%s: a hold, a hold without a TTL and a lease have %d ms left, want %d", c.name, got, want)
 		}
 	}
 }
