@@ -87,10 +87,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	s.abort(ErrClosed)
 	for _, c := range s.connections() {
-		c.end(ErrClosed)
+		c.end(ErrClosed) // It closes the output first, so no canceled command replies.
 	}
+	s.abort(ErrClosed)
 	<-done
 	return ctx.Err()
 }

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -355,5 +357,38 @@ func TestInputEndsASuspension(t *testing.T) {
 		c.expect(t, "+1s\r\n+PONG\r\n")
 		c.send(t, "IDLE\r\n*1\r\n$4\r\nPI")
 		c.expect(t, "+0s\r\n")
+	})
+}
+
+// slowClose is a connection that takes a second to close.
+type slowClose struct{ net.Conn }
+
+func (c slowClose) Close() error {
+	time.Sleep(time.Second)
+	return c.Conn.Close()
+}
+
+// While Shutdown aborts one connection, the command of another must not be canceled and reply.
+func TestAbortedCommandsDoNotReply(t *testing.T) {
+	h := &funcHandler{serve: func(s *funcSession, ctx context.Context, cmds []Command, w *resp.Writer) bool {
+		<-ctx.Done()
+		return basic(s, ctx, cmds, w)
+	}}
+	simulate(t, Config{}, h, func(t *testing.T, r *running, ln *pipeListener) {
+		var clients sync.WaitGroup
+		for range 2 {
+			near, far := net.Pipe()
+			ln.conns <- slowClose{far}
+			c := newClient(near)
+			c.send(t, "PING\r\n")
+			clients.Go(func() { c.expectClosed(t) })
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := r.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Shutdown: %v", err)
+		}
+		clients.Wait()
 	})
 }
