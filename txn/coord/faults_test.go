@@ -255,7 +255,7 @@ func TestResolutionInParts(t *testing.T) {
 		if _, err := transact(c, ops...); err != nil {
 			w.t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond) // The period in which records are deleted can end at this very instant.
 		if found, err := clustertest.Inspect(w.n); err != nil || found.Intents+found.Committed > 0 {
 			w.t.Errorf("left after the resolution: %+v, %v", found, err)
 		}
