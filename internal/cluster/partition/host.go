@@ -37,8 +37,8 @@ type Observer interface {
 	Serving(id uint32)
 	// LeadershipLost is called when the replica is no longer the leader.
 	LeadershipLost(id uint32)
-	// Proposed is called when the leader has passed operations to Raft. They may still fail.
-	// Their timestamps do not exceed last.
+	// Proposed is called just before the leader passes operations to Raft, so it precedes their KeysChanged.
+	// They may still fail. Their timestamps do not exceed last.
 	Proposed(ops []op.Op, last op.Timestamp)
 	// KeysChanged is called on the leader's apply goroutine after changes have reached the store. A
 	// former leader reports the changes that it has proposed.

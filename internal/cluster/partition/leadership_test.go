@@ -348,3 +348,18 @@ func TestMeasurementRestartsWithTheLeaderEpoch(t *testing.T) {
 		}
 	})
 }
+
+// A report after the change would wake a waiter for elements that are gone.
+func TestProposalIsReportedBeforeItsChanges(t *testing.T) {
+	withRig(t, func(t *testing.T, w *rig) {
+		w.hook(hooks{proposed: func() {
+			time.Sleep(50 * time.Millisecond)
+			w.record("proposed")
+		}})
+		w.mustWrite(t, setTo("a", "2")[0])
+		synctest.Wait()
+		if got := w.takeEvents(); got != "[proposed changed]" {
+			t.Errorf("the observer has received %s", got)
+		}
+	})
+}

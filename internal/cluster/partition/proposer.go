@@ -239,11 +239,11 @@ func (pr *proposer) proposeDraft(d *draft) {
 	}
 	e := pr.buildEntry(d)
 	pr.appending.proposed(e.data, d.distant || d.spacing > 0, d.spacing)
-	e.raft = pr.group.Propose(e.data)
-	pr.lastProposed.Store(int64(e.proposed))
 	for _, p := range e.batches {
 		pr.cfg.Observer.Proposed(p.Ops, d.first+op.Timestamp(d.count)-1)
 	}
+	e.raft = pr.group.Propose(e.data)
+	pr.lastProposed.Store(int64(e.proposed))
 	pr.entries <- e
 }
 

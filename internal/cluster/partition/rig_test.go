@@ -34,6 +34,7 @@ type hooks struct {
 	confirm       func(voter string, term uint64) error
 	propose       func(data []byte) raftgroup.Proposal
 	committedTerm func() (uint64, error)
+	proposed      func()
 	// host answers the Host's methods that can fail.
 	host func(method string) error
 }
@@ -125,6 +126,12 @@ func (n hookedNode) KeysChanged([]mvcc.Change)              { n.w.record("change
 func (n hookedNode) Flushed()                               { n.w.record("flushed") }
 func (n hookedNode) RangeChanged(uint32, fsm.RangeChange)   { n.w.record("range") }
 func (n hookedNode) SnapshotApplied(uint32)                 { n.w.record("snapshot") }
+
+func (n hookedNode) Proposed([]op.Op, op.Timestamp) {
+	if proposed := n.w.currentHooks().proposed; proposed != nil {
+		proposed()
+	}
+}
 
 func withRig(t *testing.T, test func(t *testing.T, w *rig)) {
 	t.Helper()

@@ -214,7 +214,9 @@ func TestRemaining(t *testing.T) {
 
 // A write can end a hold or a lease between a read and its annotation. The read must not report the whole TTL.
 func TestRemainingOfWhatHasEndedSinceTheRead(t *testing.T) {
-	at := func(milli int64) op.Timestamp { return op.FromUnixMilli(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli() + milli) }
+	at := func(milli int64) op.Timestamp {
+		return op.FromUnixMilli(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli() + milli)
+	}
 	for _, c := range []struct {
 		name       string
 		read, last op.Timestamp
