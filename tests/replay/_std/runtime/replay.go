@@ -94,10 +94,11 @@ func (b *synctestBubble) replayPass(from *g) {
 	if b == nil || b.replay.turn.ptr() != from {
 		return
 	}
-	const window = 256       // bounds the cost of a turn
-	const resumePeriod = 512 // ends a stall even if other goroutines poll for its end
+	const window = 256        // bounds the cost of a turn
+	const resumePeriod = 1024 // one in this many turns ends all stalls, because other goroutines may poll for that
 	s := &b.replay
-	if !s.stalled.empty() && (s.runnable.empty() || s.rand.next()%resumePeriod == 0) {
+	resumeAll := s.rand.next()%resumePeriod == 0
+	for !s.stalled.empty() && (resumeAll || s.runnable.empty()) {
 		s.runnable.push(s.stalled.pop())
 	}
 	var skipped gList
