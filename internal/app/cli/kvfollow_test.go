@@ -46,8 +46,9 @@ func (s *feedServer) write(keys ...string) {
 	s.written = make(chan struct{})
 }
 
-// refusing makes the server send reply to the next count requests that begin with request.
-func (s *feedServer) refusing(request, reply string, count int) {
+// refusing makes the server send reply to the next count requests that begin with request. It then writes keys,
+// which wakes the blocked requests.
+func (s *feedServer) refusing(request, reply string, count int, keys ...string) {
 	s.mu.Lock()
 	s.refuse = func(got string) string {
 		if count == 0 || !strings.HasPrefix(got, request) {
@@ -57,7 +58,7 @@ func (s *feedServer) refusing(request, reply string, count int) {
 		return reply
 	}
 	s.mu.Unlock()
-	s.write()
+	s.write(keys...)
 }
 
 // reply returns a reply, and a channel if that is an empty page of changes.
@@ -313,8 +314,7 @@ func TestWatchWithCommandHandlesErrors(t *testing.T) {
 	watchCase(t, "collected position", "a/", func(w *watchTest) {
 		w.startWithCommand()
 		w.ran(0)
-		w.refusing("KCHANGES a/ KEYSONLY COUNT 1 SINCE 1 ", collectedReply, -1)
-		w.write("a/1")
+		w.refusing("KCHANGES a/ KEYSONLY COUNT 1 SINCE 1 ", collectedReply, -1, "a/1")
 		w.running(0, "a/1")
 	})
 	watchCase(t, "collected listing", "a/ b/", func(w *watchTest) {

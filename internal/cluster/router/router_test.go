@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/cluster/clustertest"
@@ -53,6 +55,10 @@ func TestQueueFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := clustertest.Config(dir, 1)
 		cfg.Partition.QueueOps = 8
+		cfg.Log.Sync = func(*os.File) error { // All clients arrive during the first sync.
+			time.Sleep(time.Millisecond)
+			return nil
+		}
 		n := clustertest.Open(t, cfg)
 		defer clustertest.Close(t, n)
 		type end struct {
