@@ -52,10 +52,13 @@ var patches = []patch{
 	{"runtime/rand.go", "func rand() uint64 {", "$ if gp := getg(); gp == gp.m.curg { return replaySource().next() };"},
 	{"runtime/rand.go", "func maps_rand() uint64 {", "$ return replayPeek();"},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
-	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replaySource().next())"},
 	{"crypto/internal/sysrand/rand.go", "\t\"os\"", "$; \"math/rand/v2\""},
 	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", "$ for i := range b { b[i] = byte(rand.Uint64()) }; return;"},
 	{"os/tempfile.go", "runtime_rand runtime.rand", "runtime_rand runtime.cheaprand64"},
+
+	// A timer draws its rank among equal ones only once, because select schedules timers in the order of their addresses.
+	{"runtime/time.go", "t.rand = cheaprand()", ""},
+	{"runtime/time.go", "func (t *timer) init(f func(arg any, seq uintptr, delay int64), arg any) {", "$ if getg().bubble != nil { t.rand = rand32() };"},
 
 	// The order of a map does not depend on the process.
 	{"internal/runtime/maps/runtime.go", "linknamestd bootstrapRand runtime.bootstrapRand", "linkname bootstrapRand runtime.replayHashKey"},

@@ -82,6 +82,15 @@ func TestOrders(t *testing.T) {
 		}))
 		report("timers", order(func() { time.Sleep(time.Second) }))
 
+		report("timers-in-select", order(func() {
+			garbage = make([]byte, 1<<20)
+			select {
+			case <-time.After(time.Second):
+			case <-time.After(time.Second):
+				time.Sleep(time.Second)
+			}
+		}))
+
 		closed, cases := make(chan int), ""
 		close(closed)
 		names, pointers, interfaces := map[string]int{}, map[*int]int{}, map[any]int{}
