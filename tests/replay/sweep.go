@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
@@ -125,16 +126,21 @@ func (s *sweep) command(t *test, seed uint64) string {
 	return command
 }
 
-// report prints how many seeds have passed, and the tests that had no time for all of theirs.
+// report prints how many runs have passed, and the packages whose tests had no time for all seeds.
 func (s *sweep) report() error {
 	var runs, failed uint64
+	unfinished := map[string][]uint64{} // by package, the passed seeds of each such test
 	for _, t := range s.tests {
 		runs += t.passed
 		if t.failed {
 			failed++
 		} else if !t.realTime && t.passed < s.count {
-			fmt.Printf("%s %s: time for only %d seeds (%v)\n", relative(t.dir), t.name, t.passed, t.spent.Round(time.Millisecond))
+			unfinished[t.dir] = append(unfinished[t.dir], t.passed)
 		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(unfinished)) {
+		seeds := unfinished[dir]
+		fmt.Printf("%s: %d tests had time for only %d to %d seeds\n", relative(dir), len(seeds), slices.Min(seeds), slices.Max(seeds))
 	}
 	fmt.Printf("%d passed, %d failed\n", runs, failed)
 	if failed > 0 {
