@@ -12,7 +12,7 @@ import (
 )
 
 // listVirtual makes go list print the directory of each package whose tests can use virtual time.
-const listVirtual = `{{if eq .Name "main"}}{{range .Deps}}{{if eq . "testing/synctest"}}{{println $.Dir}}{{end}}{{end}}{{end}}`
+const listVirtual = `{{if and (eq .Name "main") (not .ForTest)}}{{range .Deps}}{{if eq . "testing/synctest"}}{{println $.Dir}}{{end}}{{end}}{{end}}`
 
 // build compiles the selected tests into dir. It leaves out the packages that remain after half of the budget.
 func build(ctx context.Context, o options, dir string) (tests []*test, err error) {
