@@ -164,18 +164,24 @@ func TestPartitionsShareWorkNotFate(t *testing.T) {
 	}
 }
 
-// Four partitions need about as many messages and syncs as one would.
+// Four partitions need about as many messages and syncs as one. If a round starts before all the writers of an instant have
+// arrived, the others need a second round.
 func TestPartitionsShareMessagesAndSyncs(t *testing.T) {
 	longtest.SkipIfShort(t)
 	t.Parallel()
 	onFate(t, func(t *testing.T, f *fate) {
-		const periods = 50
-		calls, syncs := f.Net.Counters().Calls, int(f.syncs.Load())
-		f.run(t, periods*4*time.Millisecond, func() {})
-		calls, syncs = f.Net.Counters().Calls-calls, int(f.syncs.Load())-syncs
-		writes := periods * roundPartitions * len(f.Nodes)
-		t.Logf("%d writes took %d calls and %d syncs", writes, calls, syncs)
-		if calls > writes || syncs > periods*roundPartitions {
+		cost := func() (calls, syncs int) {
+			calls, syncs = f.Net.Counters().Calls, int(f.syncs.Load())
+			f.run(t, 200*time.Millisecond, func() {})
+			return f.Net.Counters().Calls - calls, int(f.syncs.Load()) - syncs
+		}
+		calls, syncs := cost()
+		for id := range f.keys {
+			f.keys[id] = f.keys[victim]
+		}
+		callsOfOne, syncsOfOne := cost()
+		t.Logf("four partitions took %d calls and %d syncs, and one took %d and %d", calls, syncs, callsOfOne, syncsOfOne)
+		if calls > 2*callsOfOne || syncs > 2*syncsOfOne {
 			t.Error("the partitions do not share their messages and syncs")
 		}
 	})
