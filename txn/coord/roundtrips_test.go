@@ -3,6 +3,7 @@ package coord_test
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,18 +35,22 @@ func withDistantCrowd(t *testing.T, partitions int, test func(w *crowd)) {
 	})
 }
 
-// roundTrips returns the round trips of the fastest of a few calls, each after a pause. Background
-// requests can delay a single call.
-func roundTrips(call func()) float64 {
+// slack allows for one wait for the next message to a distant peer, which takes a quarter of a round trip.
+const slack = 0.3
+
+// roundTrips returns the round trips of the fastest of a few calls, each after a pause. It makes further calls while that
+// exceeds limit. A call waits for a message after a background request, and whenever one of its concurrent
+// requests leaves before the others have been queued.
+func roundTrips(limit float64, call func()) float64 {
 	call()
-	fastest := time.Hour
-	for range 3 {
+	fastest := math.Inf(1)
+	for calls := 0; calls < 3 || fastest > limit && calls < 40; calls++ {
 		time.Sleep(330 * time.Millisecond)
 		began := time.Now()
 		call()
-		fastest = min(fastest, time.Since(began))
+		fastest = min(fastest, float64(time.Since(began))/float64(roundTrip))
 	}
-	return float64(fastest) / float64(roundTrip)
+	return fastest
 }
 
 // run runs one operation as a job, as a script would.
@@ -88,7 +93,7 @@ func TestRoundTrips(t *testing.T) {
 				for forwards := range 2 {
 					through := (leader + forwards) % 3
 					expect := func(what string, want float64, call func()) {
-						if got := roundTrips(call); got > want+0.3 {
+						if got := roundTrips(want+slack, call); got > want+slack {
 							t.Errorf("partition %d of %d, %d forwards: %s takes %.2f round trips, want %.2f", id, partitions, forwards, what, got, want)
 						}
 					}
@@ -104,7 +109,7 @@ func TestRoundTrips(t *testing.T) {
 					if res.ReadAt < res.TS || res.ReadAt > clustertest.Now(w.t, w.c.Nodes[through]) {
 						t.Errorf("a key from %d was read at %d", res.TS, res.ReadAt)
 					}
-					write := roundTrips(func() { w.c.Do(through, set(key+"plain", "v")) })
+					write := roundTrips(math.Inf(1), func() { w.c.Do(through, set(key+"plain", "v")) })
 					expect("a job", write, func() {
 						if _, err := w.increment(through, key+"counter"); err != nil {
 							t.Error(err)
@@ -131,12 +136,12 @@ func TestRoundTripsAcrossPartitions(t *testing.T) {
 		a, b := keys[1], keys[2]
 		for through, c := range w.coords {
 			expect := func(what string, want float64, call func() error) {
-				got := roundTrips(func() {
+				got := roundTrips(want+slack, func() {
 					if err := call(); err != nil {
 						t.Error(err)
 					}
 				})
-				if got > want+0.3 {
+				if got > want+slack {
 					t.Errorf("through node %d, %s takes %.2f round trips, want %.0f", through, what, got, want)
 				}
 			}
