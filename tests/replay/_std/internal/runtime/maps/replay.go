@@ -3,21 +3,18 @@ package maps
 import (
 	"internal/abi"
 	"internal/goarch"
+	"internal/runtime/atomic"
 	"unsafe"
 )
 
 // The layout of a large map with pointers as keys depends on their addresses, which differ between runs.
 // This file makes its iterators follow the order of assignment instead, from a random position.
 
-//go:linkname procPin runtime.procPin
-func procPin() int
-
-//go:linkname procUnpin runtime.procUnpin
-func procUnpin()
-
 var (
-	assigned    map[uintptr]int // by address, the number of the last assignment with it as the key
-	assignments int
+	// assigned has, for each word of 2 GiB of addresses, the number of the last assignment with it as the key. It is
+	// not on the heap, because tests measure that. The kernel provides only the pages in use.
+	assigned    [1 << 28]uint32
+	assignments atomic.Uint32
 )
 
 const sortedIter = -2 // the dirIdx of an iterator whose group points to the remaining keys
@@ -27,27 +24,22 @@ func holdsAddress(typ *abi.MapType) bool {
 	return kind == abi.Pointer || kind == abi.Chan || kind == abi.Interface
 }
 
-// keyAddress returns the last word of a key.
-func keyAddress(typ *abi.MapType, key unsafe.Pointer) uintptr {
-	return *(*uintptr)(unsafe.Add(key, typ.Key.Size_-goarch.PtrSize))
+// lastAssignment returns the entry of assigned for the address in the last word of a key.
+func lastAssignment(typ *abi.MapType, key unsafe.Pointer) *uint32 {
+	address := *(*uintptr)(unsafe.Add(key, typ.Key.Size_-goarch.PtrSize))
+	return &assigned[address/goarch.PtrSize%uintptr(len(assigned))]
 }
 
 func recordAssignment(typ *abi.MapType, key unsafe.Pointer) {
 	if holdsAddress(typ) {
-		procPin()
-		if assigned == nil {
-			assigned = make(map[uintptr]int)
-		}
-		assignments++
-		assigned[keyAddress(typ, key)] = assignments
-		procUnpin()
+		*lastAssignment(typ, key) = assignments.Add(1)
 	}
 }
 
 // assignedKey is a copy of a key, with the number of its last assignment.
 type assignedKey struct {
 	key    unsafe.Pointer
-	number int
+	number uint32
 }
 
 func (it *Iter) sortByAssignment() {
@@ -56,9 +48,7 @@ func (it *Iter) sortByAssignment() {
 	}
 	var keys []assignedKey
 	for it.Next(); it.key != nil; it.Next() {
-		procPin()
-		keys = append(keys, assignedKey{newobject(it.typ.Key), assigned[keyAddress(it.typ, it.key)]})
-		procUnpin()
+		keys = append(keys, assignedKey{newobject(it.typ.Key), *lastAssignment(it.typ, it.key)})
 		typedmemmove(it.typ.Key, keys[len(keys)-1].key, it.key)
 	}
 	// This is Shellsort, because the runtime cannot import package slices.
