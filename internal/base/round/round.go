@@ -17,7 +17,7 @@
 //  1. A round waits for its turns for at most Patience.
 //  2. A round waits for no straggler. A partition becomes one when its turn takes Lag longer than the last turn of another
 //     partition, and remains one until it has had promptTurns turns in time. A partition that stays slow therefore
-//     delays the others once in each scheduler. One that never ends its turn is not ready again.
+//     delays the others once in each scheduler. A turn that has not ended counts with its time so far.
 //  3. An urgent member waits for no turn of another one.
 //  4. A round has each member once, and only one round starts at a time.
 //
@@ -75,7 +75,8 @@ type Scheduler[M comparable] struct {
 
 // New returns a scheduler.
 func New[M comparable](cfg Config[M]) *Scheduler[M] {
-	return &Scheduler[M]{cfg: cfg, listed: map[M]bool{}, turns: turns{stragglers: map[uint32]int{}, changed: make(chan struct{}, 1)}}
+	return &Scheduler[M]{cfg: cfg, listed: map[M]bool{},
+		turns: turns{stragglers: map[uint32]int{}, running: map[uint32]*Turn{}, changed: make(chan struct{}, 1)}}
 }
 
 // Add makes a member part of the next round. For an urgent one, that round begins at once.

@@ -123,6 +123,21 @@ func TestSlowPartitionDelaysTheOthersOnce(t *testing.T) {
 	})
 }
 
+func TestTurnThatHasNotEndedMakesAStraggler(t *testing.T) {
+	for after, want := range map[time.Duration]bool{time.Millisecond + Lag: false, time.Millisecond + Lag + 1: true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNode(map[uint32]time.Duration{2: time.Millisecond})
+			n.work(2, false)
+			synctest.Wait() // The scheduler is idle.
+			n.Begin(1)
+			time.Sleep(after)
+			if got := n.Begin(1).Straggling; got != want {
+				t.Errorf("%v after the start of an earlier turn, Straggling is %t", after, got)
+			}
+		})
+	}
+}
+
 // If the disk or the network slows all partitions alike, they return to sharing their rounds.
 func TestUniformlySlowPartitionsAreNoStragglers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

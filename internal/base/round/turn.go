@@ -28,6 +28,8 @@ type turns struct {
 	awaited int // turns of that round
 	// stragglers has the number of turns in time that each straggler still needs.
 	stragglers map[uint32]int
+	// running has the latest turn of each partition until it ends.
+	running map[uint32]*Turn
 	// last is the latest turn that the others are compared with.
 	last struct {
 		partition uint32
@@ -39,10 +41,15 @@ type turns struct {
 func (t *turns) begin(partition uint32) *Turn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// A partition can become ready again before it ends a slow turn.
+	if previous := t.running[partition]; previous != nil && t.lags(partition, time.Since(previous.began)) {
+		t.stragglers[partition] = promptTurns
+	}
 	turn := &Turn{Straggling: t.stragglers[partition] > 0, of: t, partition: partition, round: t.round, began: time.Now()}
 	if !turn.Straggling {
 		t.awaited++
 	}
+	t.running[partition] = turn
 	return turn
 }
 
@@ -67,6 +74,9 @@ func (turn *Turn) End() {
 	t := turn.of
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.running[turn.partition] == turn {
+		delete(t.running, turn.partition)
+	}
 	t.judge(turn.partition, time.Since(turn.began))
 	if turn.Straggling || turn.round != t.round {
 		return
@@ -83,9 +93,8 @@ func (turn *Turn) End() {
 // judge applies invariant 2 to a turn. If all partitions become slow, the next turn of the one in t.last sets the new
 // standard. It requires t.mu.
 func (t *turns) judge(partition uint32, took time.Duration) {
-	ofAnother := t.last.known && t.last.partition != partition
 	switch needs := t.stragglers[partition]; {
-	case ofAnother && took > t.last.took+Lag:
+	case t.lags(partition, took):
 		t.stragglers[partition] = promptTurns
 	case needs > 1:
 		t.stragglers[partition]--
@@ -93,4 +102,10 @@ func (t *turns) judge(partition uint32, took time.Duration) {
 		delete(t.stragglers, partition)
 		t.last.partition, t.last.took, t.last.known = partition, took, true
 	}
+}
+
+// lags reports whether a turn has taken Lag longer than the last turn of another partition. It requires t.mu.
+func (t *turns) lags(partition uint32, took time.Duration) bool {
+	ofAnother := t.last.known && t.last.partition != partition
+	return ofAnother && took > t.last.took+Lag
 }
