@@ -224,7 +224,7 @@ func TestFeedWatchersShareReads(t *testing.T) {
 				seen <- strings.Join(values, " ")
 			}()
 		}
-		synctest.Wait()
+		synctest.Sleep(time.Second) // The reads that confirm the first calls have ended.
 		before := s.Nodes[0].Stats().ChangePages
 		for range writes {
 			c.do("INCR {a}k")
@@ -235,7 +235,8 @@ func TestFeedWatchersShareReads(t *testing.T) {
 				t.Errorf("a watcher saw %s", got)
 			}
 		}
-		if reads := s.Nodes[0].Stats().ChangePages - before; reads < writes || reads > 3*writes {
+		// The watchers call again after each write but the last, and those calls need a read.
+		if reads := s.Nodes[0].Stats().ChangePages - before; reads < writes-1 || reads > 3*writes {
 			t.Errorf("%d writes caused %d reads", writes, reads)
 		}
 	})
