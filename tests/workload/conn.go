@@ -93,6 +93,9 @@ func (t *Conn) classify(call string, r *wire.Reply) Outcome {
 	case "TRYAGAIN", "CLUSTERDOWN", "CONFLICT", "LOADING":
 		return Rejected
 	}
+	if strings.HasPrefix(r.Err(), "EXECABORT Transaction discarded because of: TRYAGAIN") {
+		return Rejected // It was behind an uncertain command.
+	}
 	if strings.Contains(r.Err(), "was rolled back") {
 		return Rejected // the transaction timed out or had failed earlier
 	}

@@ -170,9 +170,6 @@ func jsonArray(all []string) string { return `["` + strings.Join(all, `","`) + `
 
 // accept returns the outcome that the reply to a transaction implies, and stores what it has read.
 func (s *sentTxn) accept(conn *Conn, r *wire.Reply) Outcome {
-	if strings.HasPrefix(r.Err(), "EXECABORT Transaction discarded because of: TRYAGAIN") {
-		return Rejected // It was behind an uncertain command.
-	}
 	if outcome := conn.classify(string(s.mode), r); outcome != Acked {
 		return outcome
 	}

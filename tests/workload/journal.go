@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	"kahuna/tests/checker"
@@ -134,9 +133,6 @@ func (j *Journal) Step(c *Client) {
 
 // accept returns the outcome that a reply implies, and stores its content in seen.
 func (call *journalCall) accept(conn *Conn, r *wire.Reply, seen *checker.JournalCall) Outcome {
-	if strings.HasPrefix(r.Err(), "EXECABORT Transaction discarded because of: TRYAGAIN") {
-		return Rejected // It was behind an uncertain command.
-	}
 	if outcome := conn.classify("journal "+call.form, r); outcome != Acked {
 		return outcome
 	}

@@ -3,7 +3,6 @@ package workload
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"kahuna/internal/op"
@@ -60,10 +59,7 @@ func (x *Pipelines) Step(c *Client) {
 		if at >= len(replies) {
 			break
 		}
-		outcome := Rejected // EXEC behind an uncertain command
-		if !strings.HasPrefix(replies[at].Err(), "EXECABORT Transaction discarded because of: TRYAGAIN") {
-			outcome = c.conn().classify("SET", replies[at])
-		}
+		outcome := c.conn().classify("SET", replies[at])
 		p.Writes[i].Acked, p.Writes[i].Rejected = outcome == Acked, outcome == Rejected
 		if outcome != Acked {
 			end = outcome
