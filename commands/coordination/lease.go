@@ -228,8 +228,8 @@ func parseLeaseRevoke(p *command.Parser) command.Request {
 // without the option HOLDER.
 func revokeLease(ctx context.Context, c *command.Call, get *op.LeaseGet, holder *op.Timestamp) (*op.Result, error) {
 	if !c.InTxn {
-		seal := &op.LeaseSeal{ID: get.ID, Caller: get.Caller}
-		out := []op.Outcome{c.Lessor.Revoke(ctx, seal, holder)}
+		seal := &op.LeaseSeal{ID: get.ID, Caller: get.Caller, Binding: holder}
+		out := []op.Outcome{c.Lessor.Revoke(ctx, seal)}
 		return &out[0].Result, c.Limits.FirstError([]op.Op{seal}, out)
 	}
 	if holder != nil {

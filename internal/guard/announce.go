@@ -20,15 +20,15 @@ var rows = []struct {
 	{announcer.target, []op.Kind{op.KindLeaseGrant, op.KindLeaseSeal, op.KindLeaseDelete, op.KindImport, op.KindDeleteExpired}},
 	{announcer.attachment, []op.Kind{op.KindLeaseDetach}},
 	{announcer.adoption, []op.Kind{op.KindLeaseRenew}},
-	{announcer.nested, []op.Kind{op.KindMulti, op.KindPrepare, op.KindCommitMulti}},
-	{announcer.writes, []op.Kind{op.KindPrewrite, op.KindPrewriteSince, op.KindEffects}},
+	{announcer.nested, []op.Kind{op.KindMulti, op.KindPrepare, op.KindCommitMulti, op.KindLeaseEnd}},
+	{announcer.writes, []op.Kind{op.KindPrewrite, op.KindPrewriteSince, op.KindEffects, op.KindBufferedWrite}},
 	{announcer.everything, []op.Kind{op.KindDeleteRange}},
 
 	// These only check, add a hold or an attachment, or delete a stale holder record.
 	{announcer.nothing, []op.Kind{op.KindGuard, op.KindLockHeld, op.KindLeaseHeld, op.KindLeaseAttach, op.KindLeaseUnattached, op.KindLockImport}},
 	// The prewrite has announced what these commit.
 	{announcer.nothing, []op.Kind{
-		op.KindCommitRecord, op.KindDecideTxn, op.KindPushTxn, op.KindResolve, op.KindDeleteRecord, op.KindDeleteOldRecords,
+		op.KindCommitRecord, op.KindDecideTxn, op.KindPushTxn, op.KindExtendTxn, op.KindResolve, op.KindDeleteRecord, op.KindDeleteOldRecords,
 	}},
 	// These change no current record. A guard names no partition, so it outlasts splits and merges.
 	{announcer.nothing, []op.Kind{

@@ -5,10 +5,12 @@ const (
 	KindReject        Kind = 141
 	KindKeyLatch      Kind = 142
 	KindCancelRequest Kind = 144
+	KindBufferedWrite Kind = 146
 )
 
 func init() {
 	register[Effects](Info{})
+	register[BufferedWrite](Info{MinVersion: V11})
 	register[CancelRequest](Info{Flags: Urgent | Unsampled})
 	register[Reject](Info{Flags: WhenDiskFull | Unsampled})
 	register[KeyLatch](Info{Flags: Unsampled})
@@ -62,10 +64,21 @@ func (o *Effects) size() int {
 		n += nameSize(o.Digests[i].Name) + len(o.Digests[i].Digest)
 	}
 	for i := range o.Writes {
-		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value) + len(o.Writes[i].Events)
+		n += o.Writes[i].size()
 	}
 	return n
 }
+
+// BufferedWrite applies a write that an interactive transaction has computed on its snapshot. It runs only in a
+// CommitMulti, whose watches must include its key. With KeepRev, it has no value. Its result is empty.
+type BufferedWrite struct {
+	write
+	Write Write
+}
+
+func (*BufferedWrite) Kind() Kind     { return KindBufferedWrite }
+func (o *BufferedWrite) Target() Name { return o.Write.Name }
+func (o *BufferedWrite) size() int    { return headBytes + o.Write.size() }
 
 // CancelRequest makes sure that the operation of a request is not applied from now on. It is sent to
 // the partition that received the request, whatever its range is now.

@@ -1,5 +1,11 @@
 package op
 
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
 const (
 	KindLeaseGrant      Kind = 150
 	KindLeaseRenew      Kind = 151
@@ -14,12 +20,14 @@ const (
 	KindLeaseUnattached Kind = 160
 	KindLockHeld        Kind = 161
 	KindLeaseHeld       Kind = 162
+	KindLeaseEnd        Kind = 164
 )
 
 func init() {
 	register[LeaseGrant](Info{})
 	register[LeaseRenew](Info{Flags: Urgent})
 	register[LeaseSeal](Info{Flags: Urgent})
+	register[LeaseEnd](Info{Flags: Urgent, MinVersion: V11})
 	register[LeaseDelete](Info{Flags: Urgent | Precondition})
 	register[LeaseGet](Info{Flags: PointRead})
 	register[LeaseAttach](Info{Flags: Precondition})
@@ -94,7 +102,7 @@ func (o *LeaseRenew) Target() Name { return o.ID.Name() }
 func (o *LeaseRenew) size() int    { return headBytes + len(o.Caller.User) }
 
 // LeaseSeal ends a lease, after which it can be neither renewed nor attached to. Result: Found if its
-// record exists, and Done if this operation sealed it.
+// record exists, and Done if this operation sealed it. The leader may replace it with a LeaseEnd.
 type LeaseSeal struct {
 	write
 	ID     LeaseID
@@ -102,11 +110,59 @@ type LeaseSeal struct {
 	// Renewed is 0 for a revocation. For an expiry, it must still be the timestamp of the latest grant
 	// or renewal.
 	Renewed Timestamp
+	// Binding, unless it is nil, is the binding that an unsealed lease must have. Otherwise the status is Mismatch.
+	Binding *Timestamp `codec:"-" since:"11"`
 }
 
 func (*LeaseSeal) Kind() Kind     { return KindLeaseSeal }
 func (o *LeaseSeal) Target() Name { return o.ID.Name() }
 func (o *LeaseSeal) size() int    { return headBytes + len(o.Caller.User) }
+
+// Cause returns how the seal ends its lease.
+func (o *LeaseSeal) Cause() EndCause {
+	if o.Renewed == 0 {
+		return EndRevoke
+	}
+	return EndExpiry
+}
+
+// LeaseEnd is a LeaseSeal, which is the first of its operations, followed by the ReleaseOps of the lease. It applies
+// them all if the seal is Done and they cover the lease's whole list. Otherwise it applies only the seal.
+//
+// Result: that of the seal. If the lease is deleted too, TS is the timestamp of that, and Count is the number of keys and
+// holds that were released.
+type LeaseEnd struct{ Multi }
+
+func (*LeaseEnd) Kind() Kind { return KindLeaseEnd }
+
+// NewLeaseEnd returns the LeaseEnd for a seal and the names that its lease is expected to list.
+func NewLeaseEnd(seal *LeaseSeal, names []Name) *LeaseEnd {
+	return &LeaseEnd{Multi{Ops: append([]Op{seal}, ReleaseOps(seal.ID, names, names, seal.Cause())...)}}
+}
+
+// ReleaseOps returns the operations that delete a lease with its list of names, and release some of those names. The
+// releases come last, so that their intents block clients for the shortest time.
+func ReleaseOps(id LeaseID, listed, released []Name, cause EndCause) []Op {
+	ops := []Op{&LeaseDelete{ID: id}}
+	for _, n := range listed {
+		ops = append(ops, &LeaseDetach{ID: id, Name: n})
+	}
+	byKey := func(a, b Name) int { return cmp.Or(cmp.Compare(a.Space, b.Space), bytes.Compare(a.Key, b.Key)) }
+	for _, n := range slices.SortedFunc(slices.Values(released), byKey) {
+		ops = append(ops, &LeaseRelease{ID: id, Name: n, Cause: cause})
+	}
+	return ops
+}
+
+// CountDone returns how many operations of a kind have a result that is Done.
+func CountDone(kind Kind, ops []Op, results []Result) (n int64) {
+	for i := range results {
+		if ops[i].Kind() == kind && results[i].Done {
+			n++
+		}
+	}
+	return n
+}
 
 // LeaseDelete deletes the record of a lease. The transaction must release all its names. Result:
 // Done if the record existed.

@@ -124,6 +124,8 @@ func rewriteAcquires(o Op, f func(*LockAcquire) Op) Op {
 		copied = new(*o)
 	case *CommitMulti:
 		copied = new(*o)
+	case *LeaseEnd:
+		copied = new(*o)
 	}
 	MultiOf(copied).Ops = ops
 	return copied

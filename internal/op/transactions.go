@@ -17,6 +17,7 @@ const (
 	KindPrepare            Kind = 76
 	KindCommitMulti        Kind = 77
 	KindFindIntents        Kind = 78
+	KindExtendTxn          Kind = 147
 )
 
 func init() {
@@ -29,6 +30,7 @@ func init() {
 	register[ValidateReadsSince](Info{Flags: Unsampled})
 	register[CommitRecord](Info{Flags: WhenDiskFull})
 	register[PushTxn](Info{Flags: WhenDiskFull})
+	register[ExtendTxn](Info{Flags: Urgent | WhenDiskFull | Unsampled, MinVersion: V11})
 	register[TxnRead](Info{Flags: PointRead})
 	register[FindIntents](Info{Flags: Unsampled})
 	register[Resolve](Info{Flags: WhenDiskFull | Cleanup})
@@ -38,6 +40,9 @@ func init() {
 
 // TxnID identifies a transaction by its start timestamp, which is unique in the cluster.
 type TxnID = Timestamp
+
+// TxnNamesMax is the most keys, locks and sequences that a transaction writes.
+const TxnNamesMax = 100_000
 
 // TxnPrimary returns the primary key of an interactive transaction, one of 256 keys in SpaceTxn. It
 // depends only on the start timestamp, so that any node can find the record.
@@ -80,6 +85,8 @@ type Write struct {
 	Lease    LeaseID
 	Events   Events // empty before cluster version 3
 }
+
+func (o *Write) size() int { return writeBytes + nameSize(o.Name) + len(o.Value) + len(o.Events) }
 
 func visitWrite(w *codec.Wire, o *Write) {
 	visitName(w, &o.Name)
@@ -129,6 +136,8 @@ func MultiOf(o Op) *Multi {
 		return &o.Multi
 	case *CommitMulti:
 		return &o.Multi
+	case *LeaseEnd:
+		return &o.Multi
 	}
 	return nil
 }
@@ -142,6 +151,8 @@ func WritesOf(o Op) (writes []Write, ok bool) {
 		return o.Writes, true
 	case *Effects:
 		return o.Writes, true
+	case *BufferedWrite:
+		return []Write{o.Write}, true
 	}
 	return nil, false
 }
@@ -154,8 +165,8 @@ func Timestamps(o Op) int {
 		return max(1, len(o.Steps))
 	case *Multi:
 		return max(1, len(o.Ops))
-	case *CommitMulti:
-		return Timestamps(&o.Multi)
+	case *CommitMulti, *LeaseEnd:
+		return Timestamps(MultiOf(o))
 	case *Prepare:
 		return Timestamps(&o.Multi) + o.Part.timestamps()
 	case *Prewrite:
@@ -184,7 +195,8 @@ func (o *Prepare) size() int { return headBytes + o.Multi.size() + nameSize(o.Pr
 
 // CommitMulti runs the part of such a transaction in the partition of its primary key, after all
 // other parts are prepared. It is the commit point: one entry applies Multi and writes a committed
-// record that lists the intents in other partitions.
+// record that lists the intents in other partitions. An interactive transaction that consists of
+// BufferedWrite operations has no other parts.
 //
 // Result: as for Multi. If Done, TS is the commit timestamp. The status is Aborted if a record
 // already exists or Deadline has passed. It is Conflict if EarliestExpiry (0 if none), the first
@@ -239,7 +251,7 @@ func (o *Prewrite) Target() Name {
 func (o *Prewrite) size() int {
 	n := headBytes
 	for i := range o.Writes {
-		n += writeBytes + nameSize(o.Writes[i].Name) + len(o.Writes[i].Value) + len(o.Writes[i].Events)
+		n += o.Writes[i].size()
 	}
 	return n + nameSize(o.Primary) + namesSize(o.Names) + o.Part.size() + seenSize(o.Reads)
 }
@@ -304,6 +316,20 @@ type PushTxn struct {
 func (*PushTxn) Kind() Kind     { return KindPushTxn }
 func (o *PushTxn) Target() Name { return o.Primary }
 func (o *PushTxn) size() int    { return headBytes + nameSize(o.Target()) }
+
+// ExtendTxn moves the deadline of a pending record to Milli after the timestamp of the operation, but not beyond Limit.
+// It never shortens a deadline and changes no other record. Result: Done if the record is pending.
+type ExtendTxn struct {
+	write
+	Txn     TxnID
+	Primary Name
+	Milli   int64
+	Limit   Timestamp
+}
+
+func (*ExtendTxn) Kind() Kind     { return KindExtendTxn }
+func (o *ExtendTxn) Target() Name { return o.Primary }
+func (o *ExtendTxn) size() int    { return headBytes + nameSize(o.Target()) }
 
 // TxnRead reads a transaction's record at its primary key. Result: Found, Txn.
 type TxnRead struct {

@@ -4,7 +4,7 @@ import "slices"
 
 // IsUrgent reports whether an operation only renews or releases locks and leases. That holds for an Urgent
 // operation, for a transaction of such operations, and for the recovery and clean-up of intents that would
-// block them. It also holds for LockInfo, because clients check the holds on a lease among their renewals.
+// block them, and for an ExtendTxn, which renews a transaction. It also holds for LockInfo, because clients check the holds on a lease among their renewals.
 func IsUrgent(o Op) bool {
 	switch o := o.(type) {
 	case *LockInfo:

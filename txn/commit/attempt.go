@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kahuna/internal/base/chunk"
+	"kahuna/internal/base/clock"
 	"kahuna/internal/base/yield"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/router"
@@ -19,6 +20,10 @@ type attempt struct {
 	record   // its names are the intents that are known to exist
 	ctx      context.Context
 	deadline op.Timestamp // the last timestamp of the commit point
+	// recordDeadline is the first deadline of a pending record. It equals deadline unless extension is set, which is
+	// how far ahead extendRecord keeps the deadline of the record.
+	recordDeadline op.Timestamp
+	extension      time.Duration
 	// send is Router.Try, or Router.Do for a transaction that may wait for the intents of others.
 	send func(context.Context, []op.Op) []op.Outcome
 	// commitWait and abortWait are how long end waits for the resolution.
@@ -29,12 +34,26 @@ type attempt struct {
 	pending  bool      // there may be a pending record, which an abort must change first
 	anchors  []op.Name // the keys that may have a record that end must delete
 	doubtful []op.Name // the names of the operations whose outcome is unknown
+	// stopExtending is nil unless extendRecord has started.
+	stopExtending func()
 }
+
+// If a coordinator fails, its intents block their keys until the deadline in the record. So a pending record never has more
+// than recordExtraMax beyond Txn.Timeout. An attempt that needs more extends its record every extendInterval.
+const (
+	recordExtraMax = time.Second
+	extendInterval = 500 * time.Millisecond
+)
 
 // newAttempt returns an attempt that may take extra time in addition to Txn.Timeout.
 func (d *Driver) newAttempt(ctx context.Context, t Txn, primary op.Name, extra time.Duration) *attempt {
 	deadline := op.EarlierExpiry(t.From.Add((t.Timeout + extra).Milliseconds()), t.Limit)
-	return &attempt{d: d, id: t.ID, primary: primary, ctx: ctx, deadline: deadline, send: d.router.Try}
+	a := &attempt{d: d, id: t.ID, primary: primary, ctx: ctx, deadline: deadline, recordDeadline: deadline, send: d.router.Try}
+	if extra > recordExtraMax && d.router.Version().Get() >= op.V11 {
+		a.extension = t.Timeout + recordExtraMax
+		a.recordDeadline = min(deadline, t.From.Add(a.extension.Milliseconds()))
+	}
+	return a
 }
 
 // run runs all phases. prepare runs the first, and returns the commit point.
@@ -42,6 +61,9 @@ func (a *attempt) run(prepare func() ([]op.Op, error)) (res Result, err error) {
 	point, err := prepare()
 	if err == nil {
 		res.Point, res.At, err = a.decide(point)
+	}
+	if a.stopExtending != nil {
+		a.stopExtending()
 	}
 	res.Resolved = a.end(res.At, err)
 	return res, err
@@ -60,7 +82,27 @@ func (a *attempt) begin(names []op.Name) *op.Prewrite {
 	if chunk.Weight(names, nameWeight) > namesChunkBytes {
 		names = op.UnlistedIntents()
 	}
-	return &op.Prewrite{Txn: a.id, Primary: a.primary, AtPrimary: true, Deadline: a.deadline, Names: names}
+	if a.extension != 0 {
+		a.extendRecord()
+	}
+	return &op.Prewrite{Txn: a.id, Primary: a.primary, AtPrimary: true, Deadline: a.recordDeadline, Names: names}
+}
+
+// extendRecord extends the pending record in the background, up to the attempt's deadline. Each request of the attempt has a
+// timeout, so an attempt that makes no progress ends, and its extensions with it.
+//
+// An extension does not wait for the previous one. On a slow link, that may be in the log behind a large chunk, and
+// an operation that has met an intent would then put its abort before the next extension.
+func (a *attempt) extendRecord() {
+	d := a.d
+	o := &op.ExtendTxn{Txn: a.id, Primary: a.primary, Milli: a.extension.Milliseconds(), Limit: a.deadline}
+	ctx, stop := context.WithCancel(d.running.Context())
+	a.stopExtending = stop
+	d.running.Go(func() {
+		for clock.Pause(ctx, extendInterval) {
+			d.running.Go(func() { d.do(ctx, o) })
+		}
+	})
 }
 
 // prepare sends operations that write intents, and notes what they may have written.

@@ -39,8 +39,8 @@ func nameWeight(n op.Name) int { return mvcc.RowBytes + len(n.Key) + len(n.Sub) 
 func readWeight(r op.ReadVersion) int { return nameWeight(r.Name) }
 
 // transferTime returns what the replication of this many bytes over slow links adds to the deadline
-// of a commit. It allows less than the network does, because the intents of a failed coordinator
-// block their keys until the deadline.
+// of a commit. It allows less than the network does, because the intents of a failed parallel
+// commit block their keys until the deadline.
 func transferTime(bytes int) time.Duration {
 	return min(raftgroup.TransferTime(bytes)/4, 30*time.Second)
 }

@@ -320,3 +320,36 @@ func TestPhasesOfRecovery(t *testing.T) {
 		t.Errorf("two intents and a record are merged into %+v", merged)
 	}
 }
+
+// A commit that needs more than the usual time has a pending record with a short deadline, and extends that while it runs.
+func TestLargeCommitExtendsItsRecord(t *testing.T) {
+	large := func(version op.ClusterVersion, delay time.Duration, wantExtensions int) func(*fixture) error {
+		return func(s *fixture) error {
+			s.Rules = version
+			x := s.d.newDirect(s.t.Context(), &Known{Txn: s.txn, Ops: []op.Op{&op.Set{Key: []byte("a"), Value: make([]byte, 4<<20)}}})
+			_, err := x.commit(func() ([]op.Op, error) {
+				defer time.Sleep(delay)
+				return x.twoPhase()
+			})
+			time.Sleep(time.Minute)
+			first, extensions := committest.Sent[*op.Prewrite](s.Router)[0].Deadline, committest.Sent[*op.ExtendTxn](s.Router)
+			short := first == s.txn.From.Add((s.txn.Timeout + recordExtraMax).Milliseconds())
+			if short != (version >= op.V11) || len(extensions) != wantExtensions || wantExtensions > 0 && extensions[0].Limit != x.deadline {
+				s.t.Errorf("the first deadline is %d, and the extensions are %+v", first, extensions)
+			}
+			return err
+		}
+	}
+	huge := known(Known{Ops: append(opsOf("a"), &op.Set{Key: []byte("b"), Value: make([]byte, 1<<20)})})
+	const prepared = "pending(); prepare(a); "
+	play(t, []scenario{
+		{"it is quick", large(op.V11, 0, 0), nil, nil, prepared + "commitrecord(a); ..."},
+		{"it is slow", large(op.V11, 3*extendInterval, 3), nil, nil, prepared + "extend(a); commitrecord(a); ..."},
+		{"before the upgrade", large(op.V10, 3*extendInterval, 0), nil, nil, prepared + "commitrecord(a); ..."},
+		{"known operations", huge, nil, nil, "pending(); prepare(a) prepare(b); commitrecord(a); reply; apply(a) apply(b); forget(a)"},
+		{"their replies are known", huge, outcomes{"commitrecord(a)": {uncertain}, "abort(a)": {committedRecord}}, nil,
+			"pending(); prepare(a) prepare(b); commitrecord(a); abort(a); reply; ..."},
+		{"one of their reads expires", huge, outcomes{"prepare(b)": {{Done: true, ExpireAt: 1}}}, ErrConflict,
+			"pending(); prepare(a) prepare(b); reply; abort(a); undo(a) undo(b); forget(a)"},
+	})
+}

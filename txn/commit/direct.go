@@ -28,6 +28,8 @@ type Known struct {
 // The parts form a parallel commit, unless other transactions use a name in the primary partition at the same time,
 // such as the lease or lock of a precondition. That part then runs last. It leaves no intents, so those transactions do
 // not exclude each other, but it takes a second round of log entries.
+//
+// The deadline of a parallel commit cannot be extended, so a large transaction has a pending record instead.
 func (d *Driver) Direct(ctx context.Context, k *Known) (Result, error) {
 	x := d.newDirect(ctx, k)
 	if k.Latched {
@@ -35,7 +37,11 @@ func (d *Driver) Direct(ctx context.Context, k *Known) (Result, error) {
 	}
 	isPrecondition := func(o op.Op) bool { return op.Is(o, op.Precondition) }
 	return x.commit(func() ([]op.Op, error) {
-		if !k.BusyPrimary && !slices.ContainsFunc(x.parts[0].multi.Ops, isPrecondition) {
+		primaryLast := k.BusyPrimary || slices.ContainsFunc(x.parts[0].multi.Ops, isPrecondition)
+		if !primaryLast && x.extension != 0 {
+			return x.twoPhase()
+		}
+		if !primaryLast {
 			return x.parallel(0), nil
 		}
 		expiry, err := x.prepareParts(x.parts[1:], x.results)
@@ -108,6 +114,27 @@ func (x *direct) parallel(commands int) []op.Op {
 	return ops
 }
 
+// twoPhase writes a pending record and then all parts, and returns the commit point.
+func (x *direct) twoPhase() ([]op.Op, error) {
+	if err := x.writeRecord(); err != nil {
+		return nil, err
+	}
+	expiry, err := x.prepareParts(x.parts, x.results)
+	if err != nil {
+		return nil, err
+	}
+	point, err := x.commitRecord(1)
+	if err == nil && expiry != 0 && expiry <= point.At {
+		err = Conflict(Expired)
+	}
+	return []op.Op{point}, err
+}
+
+// writeRecord writes the pending record for parts whose intents are not known in advance.
+func (a *attempt) writeRecord() error {
+	return PhaseError(a.prepare([]op.Op{a.begin(op.UnlistedIntents())}))
+}
+
 // prepareParts runs parts that write no record. It returns the earliest expiry time of what they have read, or 0.
 func (a *attempt) prepareParts(parts []part, results []op.Result) (expiry op.Timestamp, err error) {
 	ops := make([]op.Op, len(parts))
@@ -122,14 +149,14 @@ func (a *attempt) prepareParts(parts []part, results []op.Result) (expiry op.Tim
 	return expiry, PhaseError(out)
 }
 
-// commit is run for a commit point that consists of the first parts.
+// commit is run for a commit point that consists of the first parts, or of none after twoPhase.
 func (x *direct) commit(prepare func() ([]op.Op, error)) (Result, error) {
 	res, err := x.run(prepare)
 	res.Results = x.results
 	for i := range res.Point {
 		x.parts[i].put(res.Results, res.Point[i].Sub)
 	}
-	if err == nil && slices.ContainsFunc(res.Point, inDoubt) {
+	if err == nil && !x.pending && slices.ContainsFunc(res.Point, inDoubt) {
 		err = ErrRepliesLost
 	}
 	return res, err

@@ -35,7 +35,7 @@ func (d *Driver) Chunked(ctx context.Context, t Txn, all [][]op.Op) (Result, err
 	a.commitWait = extra
 	results := make([]op.Result, chunk.Weight(all, func(ops []op.Op) int { return len(ops) }))
 	res, err := a.run(func() ([]op.Op, error) {
-		if err := PhaseError(a.prepare([]op.Op{a.begin(op.UnlistedIntents())})); err != nil {
+		if err := a.writeRecord(); err != nil {
 			return nil, err
 		}
 		done := 0

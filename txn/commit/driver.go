@@ -15,6 +15,7 @@
 //     C is therefore unique, above every read that a partition served without the intents, and allocated
 //     between the request and the reply.
 //   - The primary's part as an op.CommitMulti, which writes no intents. C is the timestamp of its entry.
+//     It is the only part of a small interactive transaction within one partition (Driver.Entry).
 //   - An op.CommitRecord of the pending record, with a C that was allocated after all intents.
 //
 // In each case the record at the primary key decides the outcome. An operation that meets an intent
@@ -29,6 +30,7 @@ import (
 
 	"kahuna/internal/base/async/taskgroup"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 )
 
@@ -40,6 +42,7 @@ type Router interface {
 	Now(ctx context.Context, n int) (op.Timestamp, error)
 	Partition(n op.Name) uint32
 	State() *placement.State
+	Version() *clusterversion.Tracker
 }
 
 // Driver commits, aborts and recovers transactions. It does not retry them. It is safe for concurrent use.

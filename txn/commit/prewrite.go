@@ -28,6 +28,17 @@ type Buffered struct {
 
 func (b *Buffered) weight(w op.Write) int { return writeWeight(&w, b.Primary) }
 
+// bytes returns the weight of the writes and the reads.
+func (b *Buffered) bytes() int {
+	return chunk.Weight(b.Writes, b.weight) + chunk.Weight(b.Reads.Versions, readWeight)
+}
+
+// extraTime returns what the size of the transaction adds to its deadline.
+func (b *Buffered) extraTime() time.Duration {
+	values := chunk.Weight(b.Writes, func(w op.Write) int { return len(w.Value) })
+	return time.Duration(b.bytes()/writesChunkBytes)*chunkTime + transferTime(values)
+}
+
 // CanBeParallel reports whether the transaction is small and intents can protect all its reads. It then
 // needs no validation at the commit timestamp.
 func (b *Buffered) CanBeParallel() bool {
@@ -37,9 +48,7 @@ func (b *Buffered) CanBeParallel() bool {
 
 // Prewrite makes one attempt to commit buffered writes.
 func (d *Driver) Prewrite(ctx context.Context, b *Buffered) (Result, error) {
-	bytes := chunk.Weight(b.Writes, b.weight) + chunk.Weight(b.Reads.Versions, readWeight)
-	extra := time.Duration(bytes/writesChunkBytes) * chunkTime
-	extra += transferTime(chunk.Weight(b.Writes, func(w op.Write) int { return len(w.Value) }))
+	extra := b.extraTime()
 	p := prewrite{d.newAttempt(ctx, b.Txn, b.Primary, extra), b}
 	p.buffered = true
 	p.commitWait = extra // The client's next commands would have to resolve the intents of a large transaction.
@@ -87,7 +96,8 @@ func (p *prewrite) parallel() ([]op.Op, error) {
 func (p *prewrite) twoPhase(timeout time.Duration) ([]op.Op, error) {
 	record := p.begin(intentTargets(&op.Prewrite{Writes: p.b.Writes}))
 	all := slices.Collect(chunk.ByWeight(p.b.Writes, writesChunkBytes, p.b.weight))
-	if chunk.Weight(record.Names, nameWeight) > recordInlineBytes {
+	// A record that is extended goes first, because the transfer of a chunk may outlast its first deadline.
+	if p.extension != 0 || chunk.Weight(record.Names, nameWeight) > recordInlineBytes {
 		all = slices.Insert(all, 0, nil)
 	}
 	for _, writes := range all {

@@ -12,7 +12,6 @@ import (
 	"kahuna/internal/cluster/router"
 	"kahuna/internal/cluster/ship"
 	"kahuna/internal/cluster/tso"
-	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/guard"
 	"kahuna/internal/op"
 	"kahuna/txn/commit"
@@ -28,7 +27,6 @@ type Router interface {
 	Pace() *pace.Meter
 	WritersWait() bool
 	Turns() router.Turns
-	Version() *clusterversion.Tracker
 }
 
 // Options configure a Coordinator. It adds the estimates of package pace to Deadline, Retry and Timeout.
@@ -66,7 +64,7 @@ func DefaultOptions() Options {
 	return Options{
 		Deadline:        defaultDeadline,
 		Retry:           3 * time.Second,
-		NamesMax:        100_000,
+		NamesMax:        op.TxnNamesMax,
 		BytesMax:        router.EntryBytesMax,
 		SingleEntry:     true,
 		Direct:          true,

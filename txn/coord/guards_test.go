@@ -71,8 +71,9 @@ func TestPhasesOfAnInteractiveTransaction(t *testing.T) {
 			locked + "reply; pessimisticlock(d)"},
 		{"a lock is refused", pessimistic, outcomes{"pessimisticlock(a)": {conflicting}}, ErrConflict, "pessimisticlock(a); reply; pessimisticlock(a)"},
 		{"a lock fails", pessimistic, outcomes{"pessimisticlock(a)": {down}}, router.ErrClusterDown, "pessimisticlock(a); reply; pessimisticlock(a)"},
-		{"a lock was preempted", interactively(BeginOptions{Pessimistic: true}, opsOf("a")...), outcomes{"pessimisticlock(a)": {split, conflicting}}, ErrConflict,
-			"pessimisticlock(a); read(a); pessimisticlock(a); reply; ..."},
+		{"a lock was preempted", interactively(BeginOptions{Pessimistic: true}, opsOf("a")...),
+			outcomes{"pessimisticlock(a)": {split, conflicting}, "commitmulti(txn)": {conflicting}}, ErrConflict,
+			"pessimisticlock(a); read(a); commitmulti(txn); pessimisticlock(a); reply; ..."},
 	})
 }
 
@@ -105,10 +106,13 @@ func TestCausesThatEndATransaction(t *testing.T) {
 		})
 	}
 	play(t, []scenario{
-		{"the timeout during a commit", after(0, commits, committedAt(0)), nil, nil, "read(a); pending(..."},
+		{"the timeout during a commit", after(0, commits, committedAt(0)), nil, nil, "read(a); commitmulti(txn); reply"},
 		{"the timeout before a commit", after(time.Second, commits, aborted), nil, ErrTimedOut, "read(a); abort(txn); reply"},
 		{"the timeout during a step", after(0, step, aborted), nil, ErrTimedOut, "read(a); reply; abort(txn)"},
-		{"an uncertain commit", after(0, commits, Status{}), outcomes{"commitrecord(txn)": {uncertain}, "abort(txn)": {down}}, commit.ErrInDoubt, "read(a); pending(..."},
+		{"an uncertain commit", after(0, commits, Status{}), outcomes{"commitmulti(txn)": {uncertain}, "abort(txn)": {down}}, commit.ErrInDoubt,
+			"read(a); commitmulti(txn); abort(txn); reply"},
+		{"a full queue is no reason for intents", after(0, commits, aborted), outcomes{"commitmulti(txn)": {{Err: router.ErrTryAgain}}}, router.ErrTryAgain,
+			"read(a); commitmulti(txn); reply; abort(txn)"},
 	})
 }
 
@@ -222,7 +226,7 @@ func TestWhatAPrewriteCarries(t *testing.T) {
 			}
 			return err
 		}, nil, nil, "read(a); read(b); pending(a); validate(b); commitrecord(a); reply; apply(a); forget(a)"},
-		{"a large write needs a pending record", large, nil, nil, "read(a); pending(a); commitrecord(a); apply(a); reply; forget(a)"},
+		{"a large write needs a pending record", large, nil, nil, "read(a); pending(); prewrite(a); commitrecord(a); apply(a); reply; forget(a)"},
 		{"deadlines", inTx(func(s *scriptedRouter, t *tx) {
 			time.Sleep(time.Minute)
 			if txn, _ := t.timeLimits(s.ctx); txn.From < t.start.Add(time.Minute.Milliseconds()) {

@@ -147,7 +147,7 @@ func (x *Tx) Commit(ctx context.Context) (at op.Timestamp, err error) {
 	at = x.at
 	if x.readOnly == nil {
 		x.tx.locks.noteBusy()
-		at, err = x.tx.commitInTurn(ctx)
+		at, err = x.tx.commitInteractive(ctx)
 	} else {
 		err = x.tx.repeatAssertions(ctx)
 	}

@@ -407,3 +407,25 @@ func TestEffectsAreValidated(t *testing.T) {
 		w.expect("k", 1)
 	})
 }
+
+// The job has more keys than it can queue for, and another client writes its last one during each attempt.
+func TestLargeJobQueuesForTheKeyOfItsConflict(t *testing.T) {
+	withCrowd(t, 1, func(w *crowd) {
+		var ops []op.Op
+		for i := range 80 {
+			ops = append(ops, get(fmt.Sprintf("%08000d", i)))
+		}
+		ops = append(ops, set("busy", "v"), scanOf("none"))
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		_, err := w.coords[0].Run(w.t.Context(), &coord.Job{Run: func(tx coord.Doer) error {
+			out := tx.Do(context.Background(), ops)
+			writing.Go(func() { w.c.Do(0, set("busy", "other")) })
+			time.Sleep(10 * time.Millisecond)
+			return out[len(out)-1].Err
+		}})
+		if err != nil {
+			w.t.Error(err)
+		}
+	})
+}

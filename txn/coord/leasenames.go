@@ -39,6 +39,20 @@ func (t *tx) leaseNames(ctx context.Context, o *op.LeaseNames) (op.Result, error
 	return res, t.set.recordScan(seen, nil)
 }
 
+// prefetchAttachments reads what the attachments among ops and their writes need with one request. They would otherwise
+// read the lease, the attachment and the counter one after the other.
+func (t *tx) prefetchAttachments(ctx context.Context, ops []op.Op) {
+	var names []op.Name
+	for _, o := range ops {
+		if attach, ok := o.(*op.LeaseAttach); ok {
+			names = append(names, attach.ID.Attachment(attach.Name), attach.ID.Counter(), attach.Name)
+		}
+	}
+	if len(names) > 0 {
+		t.set.prefetched = t.c.prefetch(ctx, t.snap, t.set.unread(append(names, t.targets(ops)...)))
+	}
+}
+
 // addsAttachment reports whether the pending write lists a name under a lease that does not list it yet.
 func (n *name) addsAttachment() bool {
 	return n.id.Space == op.SpaceAttach && n.written && !n.next.Deleted && !n.seen.Live

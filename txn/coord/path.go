@@ -49,6 +49,8 @@ type execution struct {
 
 	declined  path // the paths that the job cannot take
 	conflicts int
+	// changed has the keys that conflicts on a snapshot have named. They come first in keys, because a large job queues only for some.
+	changed   [][]byte
 	latched   bool      // attempts with intents first wait for latches
 	impatient bool      // a long wait for a latch fails the job
 	until     time.Time // when the retries end; set at the first conflict
@@ -200,7 +202,7 @@ func (x *execution) attempt(ctx context.Context, p path) error {
 // noteConflict takes the keys that a conflicting attempt has used and written. The next attempt shares a commit
 // if it can, and otherwise waits for latches.
 //
-// A conflict does not show its key. If the job has written undeclared keys, only those become contended. A job that
+// A conflict need not show its key. If the job has written undeclared keys, only those become contended. A job that
 // shared a commit because of a declared key would not know the others, so no queue could connect it with its rivals.
 func (x *execution) noteConflict(used, written [][]byte, latches *latchSet) {
 	x.keys, x.latched = used, true
@@ -344,9 +346,19 @@ func (x *execution) snapshot(ctx context.Context, latches *latchSet) error {
 	case len(lockedNames(err)) > 0:
 		x.claims = t.set.claims()
 	case errors.Is(err, ErrConflict) && !t.readIntents: // With read intents, it may have met other readers.
-		x.noteConflict(t.set.keys(), t.set.writtenKeys(), latches)
+		x.changed = append(x.changed, t.conflictingKeys(err)...)
+		x.noteConflict(slices.Concat(x.changed, t.set.keys()), t.set.writtenKeys(), latches)
 	}
 	return err
+}
+
+// conflictingKeys returns the keys of the working set that a conflict names.
+func (t *tx) conflictingKeys(conflict error) [][]byte {
+	e, ok := errors.AsType[*commit.ConflictError](conflict)
+	if !ok {
+		return nil
+	}
+	return nameKeys(slices.DeleteFunc(slices.Clone(e.Names), func(n op.Name) bool { return t.set.find(n) == nil }))
 }
 
 // begin starts an attempt on a snapshot, and reads the expected keys in advance.

@@ -215,7 +215,7 @@ func (t *tx) advanceSnapshot(ctx context.Context, at op.Timestamp) error {
 	if err := t.c.driver.Validate(ctx, t.start, new(t.readSet(t.set.reads())), at, true); err != nil {
 		return err
 	}
-	t.snap = at
+	t.snap, t.set.prefetched = at, nil // What was read in advance belongs to the old snapshot.
 	return nil
 }
 

@@ -73,8 +73,8 @@ func (t *tx) checkStepLocks() error {
 	return commit.Conflict(commit.Locked, claims...)
 }
 
-// commitInTurn commits an interactive transaction. Its record admits only one attempt, so an optimistic one takes its
-// turn before it knows of a lock.
+// commitInTurn commits an interactive transaction with intents. Its record admits only one such attempt, so an optimistic
+// one takes its turn before it knows of a lock.
 func (t *tx) commitInTurn(ctx context.Context) (at op.Timestamp, err error) {
 	needsTurn := t.locks == nil && t.set.writes > 0 && t.c.router.WritersWait()
 	work := time.Since(t.began)

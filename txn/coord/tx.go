@@ -77,6 +77,9 @@ func (t *tx) clock() op.Timestamp {
 func (t *tx) Do(ctx context.Context, ops []op.Op) []op.Outcome {
 	out := make([]op.Outcome, len(ops))
 	t.lazy = !slices.ContainsFunc(ops, func(o op.Op) bool { return !ignoresValue(o) })
+	if t.err == nil && t.interactive && t.locks == nil {
+		t.prefetchAttachments(ctx, ops)
+	}
 	if t.err == nil && len(ops) > 1 {
 		t.err = t.touchAll(ctx, t.targets(ops))
 	}

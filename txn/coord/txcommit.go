@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -46,6 +47,43 @@ func (t *tx) commit(ctx context.Context) (at op.Timestamp, err error) {
 	res, err := t.c.driver.Prewrite(ctx, b)
 	t.resolved = res.Resolved
 	return res.At, err
+}
+
+// commitInteractive commits an interactive transaction, in one log entry if it can. After a refusal of that entry, the
+// commit with intents waits for its turn or explains the conflict.
+func (t *tx) commitInteractive(ctx context.Context) (op.Timestamp, error) {
+	b := t.forEntry()
+	if b == nil || !t.c.driver.FitsEntry(b) {
+		return t.commitInTurn(ctx)
+	}
+	at, err := t.c.driver.Entry(ctx, b)
+	if errors.Is(err, ErrConflict) || errors.Is(err, commit.ErrPreconditionFailed) || errors.Is(err, errTooLarge) {
+		return t.commitInTurn(ctx)
+	}
+	return at, err
+}
+
+// forEntry returns the transaction as Driver.Entry takes it, or nil if it needs intents on any layout.
+func (t *tx) forEntry() *commit.Buffered {
+	allowed := t.c.o.SingleEntry && t.rules >= op.V11
+	if !allowed || t.set.writes == 0 || t.set.pages.stagedAt != 0 || slices.ContainsFunc(t.set.order, (*name).needsIntent) {
+		return nil
+	}
+	b := t.buffered(0)
+	b.Reads.Versions = t.set.reads()
+	// If the estimate of the time is too early, the partition refuses the entry.
+	b.Txn = commit.Txn{ID: t.start, From: t.clock(), Timeout: t.c.commitTime(), Limit: t.c.lastDeadline(t.start)}
+	for _, o := range t.holds {
+		b.Holds = append(b.Holds, &op.LockHeld{Name: o.Name, Token: o.Token})
+	}
+	return b
+}
+
+// needsIntent reports whether the name has a write that an op.BufferedWrite cannot apply. An expired name needs its
+// tombstone first (see expired.go), and a prewrite starts the times of locks and leases.
+func (n *name) needsIntent() bool {
+	timed := hasLeaseTimes(n.id) && !n.isPage() && !n.addsAttachment()
+	return n.written && (n.expired || timed)
 }
 
 // readSet returns some versions that the transaction has read, together with its ranges.

@@ -8,7 +8,7 @@
 //     changes pending or absent to aborted. Both are entries in the primary partition's log, so
 //     exactly one of them wins. A transaction whose operations are known in advance creates its
 //     record in the entry that commits it: only Commit changes absent to committed, and only before
-//     the deadline.
+//     the deadline. Extend moves the deadline of a pending record.
 //  2. A prewrite at the primary, or a Commit, is rejected if any record exists: an operation that
 //     met an intent before the record was written has aborted the transaction.
 //  3. Intents become versions only if the record is committed, and are removed only if it is

@@ -40,11 +40,17 @@ func save(b mvcc.Batch, primary op.Name, id op.TxnID, state op.TxnState) {
 	b.Set(storage.AppendRecord(nil, primary, id), encode(&state))
 }
 
-// update stores a decision if the batch has room. A record may be much larger than the operation
-// that changes it. from is the status of the stored record, or 0 if there is none.
+// update stores a decision. from is the status of the stored record, or 0 if there is none.
 func update(w mvcc.Writer, primary op.Name, id op.TxnID, from op.TxnStatus, state op.TxnState) error {
 	if invariants.Enabled {
 		assertDecision(id, from, state.Status)
+	}
+	return store(w, primary, id, state)
+}
+
+// store is save if the batch has room. A record may be much larger than the operation that changes it.
+func store(w mvcc.Writer, primary op.Name, id op.TxnID, state op.TxnState) error {
+	if invariants.Enabled {
 		assertRecord(id, &state)
 	}
 	key, value := storage.AppendRecord(nil, primary, id), encode(&state)
@@ -122,6 +128,17 @@ func Push(w mvcc.Writer, now op.Timestamp, o *op.PushTxn) (op.Result, error) {
 		}
 	}
 	return op.Result{Done: true, Txn: &state}, nil
+}
+
+// Extend moves the deadline of a pending record. It may do so after the deadline, because an operation that finds a record
+// overdue acts only after Push has aborted it.
+func Extend(w mvcc.Writer, now op.Timestamp, o *op.ExtendTxn) (op.Result, error) {
+	state, _, err := Load(w.Batch, o.Primary, o.Txn)
+	if err != nil || state.Status != op.TxnPending {
+		return op.Result{}, err
+	}
+	state.Deadline = max(state.Deadline, min(now.Add(o.Milli), o.Limit))
+	return op.Result{Done: true}, store(w, o.Primary, o.Txn, state)
 }
 
 // DeleteRecord deletes the record of a finished transaction whose intents are all resolved. The record of

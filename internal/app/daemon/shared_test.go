@@ -169,7 +169,7 @@ func TestRetentionIsTheClusters(t *testing.T) {
 
 func TestSplitSettingsAreComparedWithTheirPresence(t *testing.T) {
 	simulate(t, configWith(t), 2, func(s *simulated) {
-		s.startWith(2, "split-bytes", "512MiB", "split-ops-per-second", "50000") // These are the defaults.
+		s.startWith(2, "split-bytes", "5GiB", "split-ops-per-second", "50000") // These are the defaults.
 		for _, name := range []string{"split-bytes", "split-ops-per-second"} {
 			s.expectStatus(0, health.Healthy, name+" on n2 differs")
 		}

@@ -99,7 +99,7 @@ func TestRevocationLeavesAReleasedLockAlone(t *testing.T) {
 		w.Do(0, &op.LockRelease{Name: o.Name, Owner: o.Owner})
 		s := lessor.New(w.Nodes[0].Router(), c, lessor.NewWaits(rpc.Peers{}))
 		defer s.Close()
-		w.must(s.Revoke(t.Context(), &op.LeaseSeal{ID: o.Lease}, nil).Err)
+		w.must(s.Revoke(t.Context(), &op.LeaseSeal{ID: o.Lease}).Err)
 		if len(c.ops) == 0 || slices.ContainsFunc(c.ops, func(o op.Op) bool { return o.Kind() == op.KindLeaseRelease }) {
 			t.Errorf("the revocation has committed %+v", c.ops)
 		}

@@ -159,7 +159,7 @@ func (w *world) expectNoLeases() {
 
 func (w *world) revoke(id op.LeaseID, want int64) {
 	w.t.Helper()
-	if out := w.lessor().Revoke(w.t.Context(), &op.LeaseSeal{ID: id}, nil); out.Err != nil || !out.Done || out.Int != want {
+	if out := w.lessor().Revoke(w.t.Context(), &op.LeaseSeal{ID: id}); out.Err != nil || !out.Done || out.Int != want {
 		w.t.Fatalf("revoke: %+v, want %d names", out, want)
 	}
 }

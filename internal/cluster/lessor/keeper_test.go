@@ -118,11 +118,11 @@ func TestOnlyTheLatestHolderRevokes(t *testing.T) {
 		id, _ := w.boundLease()
 		var granter op.Timestamp
 		adopter := w.lessor().Adopt(t.Context(), op.LeaseRenew{ID: id}, connected).TS
-		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id}, &granter); out.Err != nil || out.Status != op.Mismatch {
+		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id, Binding: &granter}); out.Err != nil || out.Status != op.Mismatch {
 			t.Errorf("the previous holder: %+v", out)
 		}
 		w.expect(1, 0)
-		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id}, &adopter); out.Err != nil || !out.Done || out.Int != 1 {
+		if out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id, Binding: &adopter}); out.Err != nil || !out.Done || out.Int != 1 {
 			t.Errorf("the adopter: %+v", out)
 		}
 		w.expect(0, 0)

@@ -11,6 +11,9 @@
 // Any node may run phase 2, and the node of the partition's leader repeats it until the record is
 // gone. A command that finds a sealed lease calls Finish before it reports the end, so to clients a
 // lease ends at the timestamp of phase 2.
+//
+// If the lease has few names and all lie in its partition, the leader puts both phases into one log
+// entry (op.LeaseEnd).
 package lessor
 
 import (

@@ -105,7 +105,7 @@ func TestAttachersRacingWithRevocation(t *testing.T) {
 			})
 		}
 		<-some
-		out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id}, nil)
+		out := w.lessor().Revoke(t.Context(), &op.LeaseSeal{ID: id})
 		w.expect(0, 0)
 		if clients.Wait(); out.Err != nil || out.Int != attached.Load() {
 			t.Errorf("revoke: %+v, want %d names", out, attached.Load())

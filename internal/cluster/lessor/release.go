@@ -1,7 +1,6 @@
 package lessor
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -15,16 +14,15 @@ import (
 )
 
 // Revoke ends a lease. The result is that of the LeaseSeal. If it is Done, Count is the number of keys
-// and holds that were released. If binding is not nil, the status is Mismatch unless the lease has it.
-func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Timestamp) op.Outcome {
+// and holds that were released.
+func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal) op.Outcome {
 	id := seal.ID
-	var out op.Outcome
-	if binding == nil {
-		out = s.router.Do(ctx, []op.Op{seal})[0]
-	} else {
-		out = s.sealBound(ctx, seal, *binding)
+	out := s.router.Do(ctx, []op.Op{seal})[0]
+	if errors.Is(out.Err, op.ErrClusterVersion) {
+		out = s.sealBound(ctx, &op.LeaseSeal{ID: id, Caller: seal.Caller}, *seal.Binding)
 	}
-	if out.Err != nil || !out.Found {
+	deleted := out.TS != 0 // See op.LeaseEnd.
+	if out.Err != nil || !out.Found || deleted {
 		return out
 	}
 	released, err := s.awaitFinish(ctx, id)
@@ -43,8 +41,8 @@ func (s *Service) Revoke(ctx context.Context, seal *op.LeaseSeal, binding *op.Ti
 	return out
 }
 
-// sealBound seals a lease only while it has a binding. A new binding makes a new version of the
-// record, so the seal watches the version that it has checked.
+// sealBound does the work of op.LeaseSeal.Binding at cluster version 10. A new binding makes a new
+// version of the record, so the seal watches the version that it has checked.
 func (s *Service) sealBound(ctx context.Context, seal *op.LeaseSeal, binding op.Timestamp) op.Outcome {
 	for range conflictAttempts {
 		state, version, err := s.readLease(ctx, seal.ID)
@@ -132,7 +130,7 @@ func (s *Service) tryFinish(ctx context.Context, id op.LeaseID) (int64, error) {
 	if err != nil || !done {
 		return -1, err
 	}
-	return countDone(ops, results), nil
+	return op.CountDone(op.KindLeaseRelease, ops, results), nil
 }
 
 // RevokeIn revokes a lease in a transaction and returns the number of keys and holds released. The
@@ -144,33 +142,13 @@ func RevokeIn(ctx context.Context, tx coord.Doer, id op.LeaseID, cause op.EndCau
 	}
 	ops := releaseOps(id, &list, list.staleHolds(), cause)
 	results, err := do(ctx, tx, ops...)
-	return countDone(ops, results), err
+	return op.CountDone(op.KindLeaseRelease, ops, results), err
 }
 
-// releaseOps returns the operations that delete a lease. The names come last, so that their intents
-// block clients for the shortest time. leftover has the stale holds that may have left a holder record. The locks of
-// the other stale holds need no intent, which would contend with their next holders.
+// releaseOps returns the operations that delete a lease. leftover has the stale holds that may have left a holder record.
+// The locks of the other stale holds need no intent, which would contend with their next holders.
 func releaseOps(id op.LeaseID, list *Page, leftover []op.Name, cause op.EndCause) []op.Op {
-	ops, release := []op.Op{&op.LeaseDelete{ID: id}}, slices.Concat(list.Attached, leftover)
-	for _, n := range slices.Concat(list.Attached, list.Stale) {
-		ops = append(ops, &op.LeaseDetach{ID: id, Name: n})
-	}
-	slices.SortFunc(release, func(a, b op.Name) int {
-		return cmp.Or(cmp.Compare(a.Space, b.Space), bytes.Compare(a.Key, b.Key))
-	})
-	for _, n := range release {
-		ops = append(ops, &op.LeaseRelease{ID: id, Name: n, Cause: cause})
-	}
-	return ops
-}
-
-func countDone(ops []op.Op, results []op.Result) (released int64) {
-	for i := range results {
-		if ops[i].Kind() == op.KindLeaseRelease && results[i].Done {
-			released++
-		}
-	}
-	return released
+	return op.ReleaseOps(id, slices.Concat(list.Attached, list.Stale), slices.Concat(list.Attached, leftover), cause)
 }
 
 // countReleased returns the number of names that another node has released: those that were attached

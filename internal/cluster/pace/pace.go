@@ -95,6 +95,9 @@ func (m *Meter) ownSync() time.Duration {
 // RoundTrip returns the time for a call to another node that waits for nothing there.
 func (m *Meter) RoundTrip() time.Duration { return m.reading().PeerRoundTrip }
 
+// Sync returns how long a sync takes on most nodes, or on this one if that is longer.
+func (m *Meter) Sync() time.Duration { return max(m.reading().Sync, m.ownSync()) }
+
 // Write returns the time for one write to a partition.
 func (m *Meter) Write() time.Duration {
 	r := m.reading()

@@ -64,6 +64,8 @@ type proposer struct {
 	// Only the propose goroutine uses these; see deferExpiries.
 	oracleFailed bool
 	expiriesFrom time.Duration
+
+	commits commitTimer // Only the complete goroutine uses it.
 }
 
 // draft is a log entry that has its place in the log but is not proposed yet.
@@ -93,6 +95,8 @@ type entry struct {
 	ticket   entryTicket
 	proposed time.Duration // on the monotonic clock
 	tracked  *trackedEntry // nil if the entry has no timestamps
+	// applyingBefore is counters.applying when the entry was proposed.
+	applyingBefore time.Duration
 }
 
 func (pr *proposer) init(c *core, queue *proposal.Queue, latches *keyqueue.Latches, annotate func(op.Timestamp, []op.Op, []op.Result)) {
@@ -299,7 +303,8 @@ func (pr *proposer) buildEntry(d *draft) entry {
 	pr.stats.entries.Add(1)
 	pr.stats.ops.Add(uint64(ops))
 	tracked := pr.inDoubt.begin(first, term, pr.machine.Restores())
-	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked}
+	return entry{batches: batches, taken: d.taken, data: data, ticket: d.ticket, proposed: pr.cfg.Clock.Mono(), tracked: tracked,
+		applyingBefore: time.Duration(pr.stats.applying.Load())}
 }
 
 // outageExpiryDelay is how long clients have to renew their leases after an outage of the oracle, in addition to the
@@ -338,7 +343,7 @@ func (pr *proposer) complete() {
 		case err == nil:
 			pr.inDoubt.end(e.tracked)
 			pr.deliver(e.batches, result.([]op.Result))
-			pr.cfg.Metrics.Commit.Observe(pr.cfg.Clock.Mono() - e.proposed)
+			pr.measure(&e)
 		case errors.Is(err, raftgroup.ErrNotProposed):
 			pr.inDoubt.end(e.tracked)
 			fail(e.batches, ErrNotLeader)

@@ -94,7 +94,8 @@ type Limits struct {
 // Metrics accumulates what leaders measure. The replicas of a node share one, so that the values
 // do not fall when a replica is removed.
 type Metrics struct {
-	Commit histogram.Durations // from proposing a log entry until it is applied
+	Commit  histogram.Durations // from proposing a log entry until it is applied
+	Sending SendingMeter
 	// GuardsPassed and GuardsRefused count the writes with guards.
 	GuardsPassed, GuardsRefused atomic.Uint64
 	locktable.Metrics

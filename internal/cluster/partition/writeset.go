@@ -45,8 +45,8 @@ func (s *writeSet) add(o op.Op) {
 		for _, sub := range o.Ops {
 			s.add(sub)
 		}
-	case *op.CommitMulti:
-		s.add(&o.Multi)
+	case *op.CommitMulti, *op.LeaseEnd:
+		s.add(op.MultiOf(o))
 	case *op.Prepare:
 		if o.Part != nil {
 			s.add(&o.Multi)

@@ -237,6 +237,8 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return a.prepare(b, o, ts)
 	case *op.CommitMulti:
 		return a.commitMulti(b, o, ts)
+	case *op.LeaseEnd:
+		return a.endLease(b, o, ts)
 	case *op.Prewrite:
 		return a.prewrite(w, o, o.Txn, ts)
 	case *op.PrewriteSince:
@@ -247,6 +249,8 @@ func (a *applier) execute(b *entryBatch, o op.Op, ts op.Timestamp) (op.Result, e
 		return participant.Decide(w, o)
 	case *op.PushTxn:
 		return participant.Push(w, ts, o)
+	case *op.ExtendTxn:
+		return participant.Extend(w, ts, o)
 	case *op.Resolve:
 		return participant.Resolve(w, o)
 	case *op.DeleteRecord:

@@ -12,6 +12,9 @@ func (a *applier) run(o op.Op) (op.Result, error) {
 	if o.Kind() == op.KindGuard {
 		return a.passGuard(), nil
 	}
+	if buffered, ok := o.(*op.BufferedWrite); ok && a.cause.Kind() == op.KindCommitMulti {
+		return op.Result{}, a.replayAll([]op.Write{buffered.Write})
+	}
 	if a.next.Version >= op.V2 && isTimed(o.Target().Space) {
 		return a.runTimed(o)
 	}

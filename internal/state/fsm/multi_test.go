@@ -209,3 +209,33 @@ func TestPreparedPipeline(t *testing.T) {
 	expectEqual(t, "after the first command", string(r.readAt(commit-1, get("b")).Value), "1")
 	expectEqual(t, "after the second", string(r.readAt(commit, get("b")).Value), "2")
 }
+
+// No watch protects a buffered write outside a commit.
+func TestBufferedWriteNeedsACommit(t *testing.T) {
+	r := newReplica(t, op.Position{}, op.Position{})
+	r.rules = op.V11
+	write := &op.BufferedWrite{Write: op.Write{Name: op.Key([]byte("a")), Type: op.TypeString, Value: []byte("1")}}
+	expect(t, []op.Result{r.one(write), r.one(&op.Multi{Ops: []op.Op{write}}).Sub[0]}, op.Unsupported, op.Unsupported)
+	if r.read(get("a")).Found {
+		t.Error("the key was written")
+	}
+}
+
+func TestExtendTxn(t *testing.T) {
+	r := newReplica(t, op.Position{}, op.Position{})
+	r.rules = op.V11
+	primary, id := op.Key([]byte("a")), r.now
+	extend := func(milli int64) *op.TxnState {
+		r.one(&op.ExtendTxn{Txn: id, Primary: primary, Milli: milli, Limit: id.Add(100)})
+		return r.read(&op.TxnRead{Txn: id, Primary: primary}).Txn
+	}
+	expectEqual(t, "the status without a record", extend(50).Status, 0)
+	r.one(&op.Prewrite{Txn: id, Primary: primary, AtPrimary: true, Deadline: id.Add(10)})
+	expectEqual(t, "a shorter time", extend(1).Deadline, id.Add(10))
+	r.now = id.Add(20)
+	want := (r.now + 1).Add(30)
+	expectEqual(t, "an overdue record", extend(30).Deadline, want)
+	expectEqual(t, "beyond the limit", extend(500).Deadline, id.Add(100))
+	r.one(&op.PushTxn{Txn: id, Primary: primary, Abort: true})
+	expectEqual(t, "an aborted record", extend(500).Status, op.TxnAborted)
+}

@@ -225,6 +225,10 @@ func succeeded(o op.Op, res *op.Result) bool {
 	switch o := o.(type) {
 	case *op.Reject:
 		return res.Status == o.Status
+	case *op.BufferedWrite:
+		return res.Status == op.OK
+	case *op.LeaseEnd:
+		return res.TS != 0
 	case *op.DecideTxn:
 		return res.Found && res.Txn.Status.Final()
 	case *op.SafePoint, *op.Pipeline:
@@ -246,7 +250,7 @@ func coverageGaps(t *testing.T, log []recordedEntry, v op.ClusterVersion) (gaps 
 		if succeeded(o, &res) {
 			successes[o.Kind()] = true
 		}
-		if m := op.MultiOf(o); m != nil && res.Done {
+		if m := op.MultiOf(o); m != nil && res.Done && len(res.Sub) > 0 {
 			for i, sub := range m.Ops {
 				count(sub, res.Sub[i])
 			}

@@ -132,7 +132,9 @@ func (r *logRecorder) valueFor(zero any, name string) any {
 	case "Primary":
 		return s.txn.home
 	case "Binding", "Renewed":
-		return oneOf(r, 0, 0, r.recent())
+		if _, optional := zero.(*op.Timestamp); !optional {
+			return oneOf(r, 0, 0, r.recent())
+		}
 	case "Deadline", "ExpireAt":
 		return r.recent().Add(4)
 	case "Group", "User":

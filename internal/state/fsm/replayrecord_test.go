@@ -85,7 +85,8 @@ func recordLog(t *testing.T) []recordedEntry {
 // recordVersion records every kind at the current version. child is an unused partition ID.
 func (r *logRecorder) recordVersion(child uint32) {
 	r.kinds = slices.DeleteFunc(loggedKinds(r.version), func(k op.Kind) bool {
-		return k.Info().Flags&op.Admin != 0 || k == op.KindResolve || k == op.KindBeginFlush || k == op.KindLockImport
+		scripted := []op.Kind{op.KindResolve, op.KindBeginFlush, op.KindLockImport, op.KindBufferedWrite, op.KindLeaseEnd}
+		return k.Info().Flags&op.Admin != 0 || slices.Contains(scripted, k)
 	})
 	r.randomRounds(24)
 	r.split(child, op.Position{Slot: 7000})
@@ -102,6 +103,9 @@ func (r *logRecorder) recordVersion(child uint32) {
 	r.scriptDeduplication()
 	r.scriptTransactions()
 	r.scriptLocksAndLeases()
+	if r.version >= op.V11 {
+		r.scriptSingleEntries()
+	}
 	r.scriptCollections()
 	r.scriptStreams()
 	r.scriptNumbers()
@@ -332,6 +336,28 @@ func (r *logRecorder) scriptLocksAndLeases() {
 	r.script(&op.LeaseSeal{ID: lease}, &op.LeaseAttach{Member: key},
 		&op.LeaseRelease{Member: key}, &op.LeaseRelease{Member: hold, Cause: op.EndRevoke},
 		&op.LeaseDetach{Member: key}, &op.LeaseDetach{Member: hold}, &op.LeaseDelete{ID: lease})
+}
+
+// scriptSingleEntries records the extension of a record, a commit in one entry, and the end of a lease, first with an outdated list.
+func (r *logRecorder) scriptSingleEntries() {
+	name := op.Key(r.scriptedKey("entry"))
+	r.script(append(r.resolutions(), &op.Get{Key: name.Key})...)
+	primary, id := op.Name{Space: op.SpaceTxn, Key: name.Key}, r.clock
+	r.script(&op.Prewrite{Txn: id, Primary: primary, AtPrimary: true, Deadline: id.Add(5)},
+		&op.ExtendTxn{Txn: id, Primary: primary, Milli: 50, Limit: id.Add(20)})
+	write := &op.BufferedWrite{Write: op.Write{Name: name, Type: op.TypeString, Value: []byte("1")}}
+	commit := &op.CommitMulti{Ops: []op.Op{write}, Watches: []op.ReadVersion{{Name: name}}, Txn: r.clock, Primary: primary, Deadline: r.clock.Add(50)}
+	r.script(commit, commit)
+
+	for _, names := range [][]op.Name{nil, {name}} {
+		lease := op.LeaseID(r.clock)
+		for !r.machine(scriptedPartition).Owns(lease.Name().Key) {
+			lease++
+		}
+		r.script(&op.LeaseGrant{ID: lease, TTLMilli: 50}, &op.LeaseAttach{ID: lease, Name: name}, &op.Set{Key: name.Key, Lease: lease},
+			&op.LeaseSeal{ID: lease, Binding: new(op.Timestamp(1))})
+		r.script(op.NewLeaseEnd(&op.LeaseSeal{ID: lease}, names))
+	}
 }
 
 // scriptCollections grows a collection of each type to several pages, and shrinks it again.

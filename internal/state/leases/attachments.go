@@ -28,7 +28,7 @@ func attach(v mvcc.View, o *op.LeaseAttach) (op.Result, error) {
 		return res, err
 	}
 	if !listed {
-		if n, err := attachments(v, o.ID); err != nil || n+int64(o.Ahead) >= op.LeaseNamesMax {
+		if n, err := Attachments(v, o.ID); err != nil || n+int64(o.Ahead) >= op.LeaseNamesMax {
 			return op.Result{Status: op.LeaseFull}, err
 		}
 		_, err = v.Put(entry, mvcc.Record{Type: op.TypeString})
@@ -40,8 +40,8 @@ func attach(v mvcc.View, o *op.LeaseAttach) (op.Result, error) {
 	return res, err
 }
 
-// attachments returns the number of a lease's committed attachments, including stale ones.
-func attachments(v mvcc.View, id op.LeaseID) (int64, error) {
+// Attachments returns the number of a lease's committed attachments, including stale ones.
+func Attachments(v mvcc.View, id op.LeaseID) (int64, error) {
 	read := v.Get
 	if p, ok := v.(mvcc.Peeker); ok {
 		read = p.Peek

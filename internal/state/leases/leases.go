@@ -156,15 +156,14 @@ func renew(v mvcc.View, o *op.LeaseRenew) (op.Result, error) {
 
 func seal(v mvcc.View, o *op.LeaseSeal) (op.Result, error) {
 	l, res, err := load(v, o.ID, &o.Caller)
+	if res.Done && o.Binding != nil && *o.Binding != l.Binding {
+		return op.Result{Status: op.Mismatch}, nil
+	}
 	res.Done = res.Done && (o.Renewed == 0 || o.Renewed == l.Renewed)
 	if !res.Done {
 		return res, err
 	}
-	cause := op.EndExpiry
-	if o.Renewed == 0 {
-		cause = op.EndRevoke
-	}
-	l.Sealed, l.Cause = true, cause.At(v.Version())
+	l.Sealed, l.Cause = true, o.Cause().At(v.Version())
 	return res, l.put()
 }
 

@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/pace"
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/cluster/router"
+	"kahuna/internal/cluster/upgrade/clusterversion"
 	"kahuna/internal/op"
 	"kahuna/mvcc"
 )
@@ -26,6 +27,7 @@ type Router struct {
 	pace pace.Meter
 
 	Last  op.Timestamp // the last timestamp that it has allocated
+	Rules op.ClusterVersion
 	state placement.State
 
 	mu       sync.Mutex
@@ -37,7 +39,7 @@ type Router struct {
 // NewRouter returns a Router for use in a synctest bubble.
 func NewRouter(outcomes Outcomes) *Router {
 	middle := op.Position{Slot: 8192}
-	s := &Router{outcomes: Outcomes{}, state: placement.State{Ranges: []placement.Range{{ID: 1, To: middle}, {ID: 2, From: middle}}}}
+	s := &Router{Rules: op.Newest, outcomes: Outcomes{}, state: placement.State{Ranges: []placement.Range{{ID: 1, To: middle}, {ID: 2, From: middle}}}}
 	maps.Copy(s.outcomes, outcomes)
 	return s
 }
@@ -109,6 +111,8 @@ func Describe(o op.Op) string {
 		for _, r := range o.Reads {
 			names = append(names, r.Name)
 		}
+	case *op.ExtendTxn:
+		verb = "extend"
 	case *op.DeleteRecord:
 		verb = "forget"
 	}
@@ -225,6 +229,8 @@ func (s *Router) Partition(n op.Name) uint32 { return s.state.Find(n.Key).ID }
 func (s *Router) State() *placement.State    { return &s.state }
 func (s *Router) Pace() *pace.Meter          { return &s.pace }
 func (s *Router) Timeout() time.Duration     { return router.DefaultTimeout }
+
+func (s *Router) Version() *clusterversion.Tracker { return clusterversion.New(s.Rules) }
 
 // Set changes the outcomes for a description.
 func (s *Router) Set(description string, out ...op.Outcome) {

@@ -19,6 +19,9 @@ var ErrLocked = errors.New("a pessimistic transaction has locked the key")
 // enqueue queues a batch for the log, without its writes to locked names. Their results list these names.
 func (t *Latches) enqueue(p *proposal.Pending) error {
 	a := t.deps.Locks
+	if slices.ContainsFunc(p.Ops, a.failsConfirmation) {
+		p = p.Rejecting(op.Conflict, a.failsConfirmation)
+	}
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	a.noteWrites(p.Ops)
@@ -51,6 +54,22 @@ func (t *Latches) enqueue(p *proposal.Pending) error {
 		finish(results, err)
 	}
 	return t.deps.Queue.Put(refused)
+}
+
+// failsConfirmation does the work of op.PessimisticConfirm for an interactive transaction that commits in one entry, and
+// reports whether an older transaction has taken its locks. It returns false for any other operation.
+func (a *PessimisticLocks) failsConfirmation(o op.Op) bool {
+	commit, ok := o.(*op.CommitMulti)
+	if !ok || commit.Primary.Space != op.SpaceTxn {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	x := a.txns[commit.Txn]
+	if x != nil && !x.wounded {
+		x.confirmed = true
+	}
+	return x != nil && x.wounded
 }
 
 // lockedNames returns the claims of an operation that another transaction has locked. The caller holds a.mu.

@@ -339,3 +339,10 @@ func TestReleaseKeepsAnUntrackedWrite(t *testing.T) {
 		l.expectLog(k, k)
 	})
 }
+
+// A large commit may hold the latch of its primary key while it extends its record.
+func TestExtensionOfARecordWaitsForNoLatch(t *testing.T) {
+	if waitsForLatch(&op.ExtendTxn{Primary: op.Key([]byte("a"))}) {
+		t.Error("the extension would wait for its own transaction")
+	}
+}

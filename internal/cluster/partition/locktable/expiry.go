@@ -95,17 +95,20 @@ func (l *ttlTimers) expired() (fsm.RequestBatch, time.Duration) {
 // on one lock does not delay the others. Applied expiries come back through observe; the rest are
 // retried after expireRetry.
 func (s *Table) expire(ends fsm.RequestBatch) {
-	var sent []*proposal.Pending
+	sent := make([]*proposal.Pending, len(ends))
+	for i, o := range ends {
+		sent[i] = proposal.New(fsm.RequestBatch{o})
+		sent[i].Expiry = true
+		s.completeSeals(sent[i])
+	}
 	s.deps.Queue.Hold()
-	for _, o := range ends {
-		p := proposal.New(fsm.RequestBatch{o})
-		p.Expiry = true
-		if s.Submit(p) == nil {
-			sent = append(sent, p)
+	for _, p := range sent {
+		if err := s.submit(p); err != nil {
+			p.Finish(nil, err)
 		}
 	}
 	s.deps.Queue.Release()
-	for _, p := range sent {
+	for i, p := range sent {
 		select {
 		case <-p.Done():
 		case <-s.deps.Ctx.Done():
@@ -115,7 +118,7 @@ func (s *Table) expire(ends fsm.RequestBatch) {
 		if err != nil {
 			continue
 		}
-		switch end := p.Ops[0].(type) {
+		switch end := ends[i].(type) {
 		case *op.LockExpire:
 			s.timers.expiryApplied(end, &results[0])
 		case *op.LeaseSeal:

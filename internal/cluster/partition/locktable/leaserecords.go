@@ -9,8 +9,8 @@ import (
 	"kahuna/mvcc"
 )
 
-// The leader times a lease record like a hold, and proposes a LeaseSeal when it runs out. Releasing
-// the lease's names needs a transaction, which the leader leaves to its node.
+// The leader times a lease record like a hold, and proposes a LeaseSeal when it runs out. If the same
+// entry cannot release the lease's names, they need a transaction, which the leader leaves to its node.
 
 // LeaseTask is work on a lease that a partition's leader passes to its node.
 type LeaseTask byte
@@ -89,15 +89,15 @@ func (l *ttlTimers) appendSeal(e *ttlTimer, batch fsm.RequestBatch) fsm.RequestB
 	return append(batch, &op.LeaseSeal{ID: e.id(), Caller: op.Caller{Admin: true}, Renewed: e.granted})
 }
 
-// sealApplied passes a lease that has run out to the node. If an intent was in the way, the node
-// resolves it, so that the next LeaseSeal can succeed.
+// sealApplied passes a lease that has run out to the node, unless a LeaseEnd has deleted it. If an intent
+// was in the way, the node resolves it, so that the next LeaseSeal can succeed.
 func (l *ttlTimers) sealApplied(o *op.LeaseSeal, res *op.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if res.Done {
 		l.metrics.LeaseExpiries.Add(1)
 	}
-	if res.Done || res.Status == op.Blocked {
+	if res.Done && res.TS == 0 || res.Status == op.Blocked {
 		l.notify(o.ID, FinishLease)
 	}
 }

@@ -140,11 +140,18 @@ func (s *Table) RangeChanged(c *fsm.RangeChange) {
 }
 
 // Submit submits a request, in which a LockAcquire for a lock with waiters succeeds only for a
-// current holder. If the request releases such a lock, Submit queues the next grants with it.
+// current holder. If the request releases such a lock, Submit queues the next grants with it. A
+// LeaseSeal becomes a LeaseEnd if its lease has few names.
 //
 // A request that only renews and releases is urgent. The table's own proposals are not. They therefore
 // keep their order, and a renewal overtakes an expiry, so overload can only lengthen a TTL.
 func (s *Table) Submit(p *proposal.Pending) error {
+	s.completeSeals(p)
+	return s.submit(p)
+}
+
+// submit is Submit without completeSeals, which reads the store.
+func (s *Table) submit(p *proposal.Pending) error {
 	p.Urgent = !p.Expiry && op.AllUrgent(p.Ops)
 	if s.waiters.count.Load() == 0 {
 		return s.deps.Submit(p)

@@ -192,6 +192,12 @@ func (w *waitTable) anticipateAll(ops []op.Op) {
 		switch o := o.(type) {
 		case *op.Multi:
 			w.anticipateAll(o.Ops)
+		case *op.LeaseEnd:
+			w.anticipateAll(o.Ops)
+		case *op.LeaseRelease:
+			if o.Name.Space == op.SpaceHold {
+				w.freedBy(o.Name.Key, o.Name.Sub)
+			}
 		case *op.LockRelease:
 			w.freedBy(o.Name, o.Owner)
 		case *op.LockExpire:

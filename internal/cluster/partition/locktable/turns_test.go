@@ -220,3 +220,13 @@ func TestLongestWait(t *testing.T) {
 		}
 	}
 }
+
+func TestEndOfALeaseIsAnticipated(t *testing.T) {
+	r := newHarness(t)
+	r.lock(exclusive("o"))
+	r.wait("w")
+	r.w.anticipate([]op.Op{op.NewLeaseEnd(&op.LeaseSeal{}, []op.Name{op.Key(testLock), op.Holder(testLock, []byte("o"))})})
+	if len(r.log) != 1 {
+		t.Errorf("%d proposals follow the end, want 1", len(r.log))
+	}
+}
