@@ -53,12 +53,9 @@ func logDiskFree(dataDir string) func() (uint64, error) {
 	return func() (uint64, error) { return diskfree.Bytes(dir) }
 }
 
-// splitLimits returns the planner's limits. A split limit that the operator has set applies without further conditions.
+// splitLimits returns the planner's limits. A limit on the load that the operator has set applies without further conditions.
 func splitLimits(cfg *config.Config) placement.Limits {
 	l := cfg.Limits
-	if cfg.Given("split-bytes") {
-		l.WholeBytes = 0
-	}
 	l.LoadAlone = cfg.Given("split-ops-per-second")
 	return l
 }

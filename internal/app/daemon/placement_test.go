@@ -16,16 +16,9 @@ import (
 	"kahuna/internal/cluster/node"
 )
 
-func TestExplicitSplitLimits(t *testing.T) {
-	for want, pairs := range map[string][]string{
-		"true false":  nil,
-		"false false": {"split-bytes", "512MiB"},
-		"true true":   {"split-ops-per-second", "50000"},
-	} {
-		l := splitLimits(configWith(t, pairs...))
-		if got := fmt.Sprint(l.WholeBytes > 0, l.LoadAlone); got != want {
-			t.Errorf("with %q, WholeBytes and LoadAlone are set: %s, want %s", pairs, got, want)
-		}
+func TestExplicitLimitOnTheLoad(t *testing.T) {
+	if splitLimits(configWith(t)).LoadAlone || !splitLimits(configWith(t, "split-ops-per-second", "50000")).LoadAlone {
+		t.Error("LoadAlone does not follow from whether split-ops-per-second is set")
 	}
 }
 

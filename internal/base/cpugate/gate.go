@@ -49,6 +49,7 @@ type Gate struct {
 	// crowded is the time of the long turns that ended at a full gate since the last rest.
 	crowded time.Duration
 	resting bool
+	held    time.Duration // by all turns that have ended
 }
 
 // user is the state of one user. Gate.mu guards it.
@@ -278,6 +279,7 @@ func (g *Gate) occupy(u *user, used time.Duration) {
 func (g *Gate) release(t *Turn, held time.Duration) {
 	u, charge := t.user, max(held, chargeMin)
 	u.usage.Held += held
+	g.held += held
 	u.waiting.advance(charge, u.holders)
 	u.holders--
 	u.used += charge
@@ -312,6 +314,16 @@ func (g *Gate) endRest() {
 	g.resting = false
 	g.free++
 	g.dispatch()
+}
+
+// Held returns the total time of all turns that have ended.
+func (g *Gate) Held() time.Duration {
+	if g == nil {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.held
 }
 
 // Usage returns the totals of each user that has wanted a turn.

@@ -62,6 +62,8 @@ func (c *Controller) checkRank(node string) error {
 		return nil
 	case other.Fitness > own.Fitness:
 		return fmt.Errorf("node %s %v; choose another node", state.DisplayName(node), other.Fitness)
+	case other.Zone == own.Zone:
+		return fmt.Errorf("the disk of node %s has recently been slower than the others; choose another node", state.DisplayName(node))
 	}
 	return fmt.Errorf("leader-zones prefers the current leader to node %s; change that setting first", state.DisplayName(node))
 }

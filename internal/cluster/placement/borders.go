@@ -77,7 +77,7 @@ func (b borders) spanOf(s *Sample) span {
 	first := b.s.at(op.Position{Slot: s.Slots[0]})
 	last := sort.Search(len(ranges), func(i int) bool { return ranges[i].From.Slot > high }) - 1
 	from, to := b.before[first], b.before[last+1]
-	return span{first, last, to.opsPerSec - from.opsPerSec, to.unmeasured == from.unmeasured && b.fits(first, to.bytes-from.bytes)}
+	return span{first, last, to.opsPerSec - from.opsPerSec, to.unmeasured == from.unmeasured && b.limits.fits(to.bytes-from.bytes)}
 }
 
 // existing returns the cost of the border after each range.

@@ -141,7 +141,7 @@ func (w *writers) run(c *cluster, d time.Duration) (decisions int) {
 		w.report(c, reports)
 		planned := Plan(c.s, reports, c.now, c.limits)
 		c.do(planned)
-		decisions += len(slices.DeleteFunc(planned, func(d Decision) bool { return d.Why == whyStillRouted }))
+		decisions += len(slices.DeleteFunc(planned, func(d Decision) bool { return d.Why == whyStillNeeded }))
 	}
 	return decisions
 }

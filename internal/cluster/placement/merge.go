@@ -72,17 +72,15 @@ func (p *planner) smallTogether(i int) bool {
 // merge what their return would split.
 func (v *view) everywhere(i int) bool { return v.active <= v.s.Wanted(&v.s.Ranges[i]) }
 
-// fits reports whether range i would be well below its size limit with this many bytes.
-func (v *view) fits(i int, bytes uint64) bool {
-	return farBelow(bytes, v.limits.SplitBytes) || v.everywhere(i) && bytes <= v.limits.WholeBytes/4*3
-}
+// fits reports whether a range of this many bytes would be well below the size limit.
+func (l *Limits) fits(bytes uint64) bool { return l.SplitBytes == 0 || bytes <= l.SplitBytes/4*3 }
 
 // borderLoss returns why the border between range i and its right neighbour, which has the cost c, does not
 // pay. It returns "" if the border stays.
 func (p *planner) borderLoss(i int, c cost) string {
 	left, right := &p.groups[i], &p.groups[i+1]
 	switch {
-	case p.unmeasured || !p.fits(i, left.load.Bytes+right.load.Bytes):
+	case p.unmeasured || !p.limits.fits(left.load.Bytes+right.load.Bytes):
 		return ""
 	case p.limits.LoadAlone && !farBelow(left.load.OpsPerSec+right.load.OpsPerSec, p.limits.SplitLoad):
 		return ""

@@ -19,6 +19,8 @@ type Condition struct {
 	DiskFull bool
 	// SlowDisk is set if the node's log syncs are, or recently were, much slower than those of most nodes.
 	SlowDisk bool
+	// SlowerDisk is set if they have stayed several times slower, and long enough to matter, but do not count as slow.
+	SlowerDisk bool
 	// Stalled is set if the node has recently led a group that made no progress although its other voters could have.
 	Stalled bool
 	// Deposed is set if the node has recently lost a leadership that it had not given up.
@@ -52,11 +54,14 @@ type Rank struct {
 	Fitness Fitness
 	// Zone is the position of the node's zone in State.LeaderZones, or their number for any other zone.
 	Zone int
+	// SlowerDisk decides only within a zone, because a leader in another zone may cost the clients more than the disk.
+	SlowerDisk bool
 }
 
 // Compare returns a negative number if r is better than other, and 0 if they are equal.
 func (r Rank) Compare(other Rank) int {
-	return cmp.Or(cmp.Compare(r.Fitness, other.Fitness), cmp.Compare(r.Zone, other.Zone))
+	return cmp.Or(cmp.Compare(r.Fitness, other.Fitness), cmp.Compare(r.Zone, other.Zone),
+		cmp.Compare(boolToInt(r.SlowerDisk), boolToInt(other.SlowerDisk)))
 }
 
 // Settled returns the rank of a node that already leads. A recent outage keeps a node from receiving a
@@ -70,7 +75,7 @@ func (r Rank) Settled() Rank {
 
 // Rank returns the rank of a node. A node that s does not list ranks as draining.
 func (s *State) Rank(id string, c Condition) Rank {
-	r, n := Rank{Zone: len(s.LeaderZones)}, s.Node(id)
+	r, n := Rank{Zone: len(s.LeaderZones), SlowerDisk: c.SlowerDisk}, s.Node(id)
 	if n != nil && slices.Contains(s.LeaderZones, n.Zone) {
 		r.Zone = slices.Index(s.LeaderZones, n.Zone)
 	}
@@ -142,6 +147,8 @@ func (s *State) Handover(l *Leadership) Handover {
 		return Handover{To: better, Why: "the node " + own.Fitness.String(), Force: slow && l.othersHaveQuorum()}
 	case l.SendingSnapshot:
 		return Handover{} // The next leader would start the snapshot again.
+	case len(better) > 0 && s.rankIn(l, better[0]).Zone == own.Zone:
+		return Handover{To: better, Why: "the node's disk is slower than the others", After: zoneHandoverAfter}
 	case len(better) > 0:
 		return Handover{To: better, Why: "leader-zones prefers another zone", After: zoneHandoverAfter}
 	case s.shouldFollow(l, own):

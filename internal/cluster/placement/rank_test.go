@@ -44,7 +44,7 @@ func (r *ranked) decision() string {
 }
 
 func TestHandover(t *testing.T) {
-	slow, full := Condition{SlowDisk: true}, Condition{DiskFull: true}
+	slow, slower, full := Condition{SlowDisk: true}, Condition{SlowerDisk: true}, Condition{DiskFull: true}
 	stopping, returned := Condition{Stopping: true}, Condition{Returned: true}
 	const forZone, forPartition = " after 2s, force false: leader-zones prefers another zone", " after 10s, force false: another node leads the only partition"
 	const forSlow, forFull = " after 0s, force true: the node has a slow disk", " after 0s, force false: the node has a full disk"
@@ -62,6 +62,9 @@ func TestHandover(t *testing.T) {
 		"slow, needed for a quorum": {func(r *ranked) { r.set(slow, "a"); r.lags(1) }, ""},
 		"slow, the others are full": {func(r *ranked) { r.set(slow, "a"); r.set(full, "b", "c") }, ""},
 		"slow, another is draining": {func(r *ranked) { r.set(slow, "a"); r.Nodes[1].Status = Draining }, "c b" + forSlow},
+		"slower":                    {func(r *ranked) { r.set(slower, "a", "b") }, "c after 2s, force false: the node's disk is slower than the others"},
+		"slower, in the best zone":  {func(r *ranked) { r.set(slower, "a"); r.LeaderZones = []string{"a"} }, ""},
+		"all are slower":            {func(r *ranked) { r.set(slower, "a", "b", "c") }, ""},
 		"full":                      {func(r *ranked) { r.set(full, "a"); r.set(slow, "b") }, "c b" + forFull},
 		"full and slow":             {func(r *ranked) { r.set(Condition{DiskFull: true, SlowDisk: true}, "a") }, "b c after 0s, force true: the node has a full disk"},
 		"full and slow, but needed": {func(r *ranked) { r.set(Condition{DiskFull: true, SlowDisk: true}, "a"); r.lags(1) }, "c" + forFull},

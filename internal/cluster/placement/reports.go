@@ -79,10 +79,8 @@ type Limits struct {
 	SplitAfter time.Duration // How long that load, or the saturation of a leader, must last.
 	// LoadAlone splits a range at SplitLoad, regardless of its leader's saturation and of the transactions that
 	// cross the border.
-	LoadAlone  bool
-	SplitBytes uint64 // The size at which a range is split; 0 disables.
-	// WholeBytes is the size below which SplitBytes does not apply to a range that every node holds. It may be 0.
-	WholeBytes    uint64
+	LoadAlone     bool
+	SplitBytes    uint64        // The size, including the history, at which a range is split; 0 disables.
 	MergeAfter    time.Duration // How long two neighbours must stay unchanged before a merge; 0 disables.
 	SplitsAtOnce  int           // Concurrent splits and merges in the cluster.
 	RangesPerNode int           // Splitting by load stops at this many ranges per live node.
@@ -93,8 +91,8 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{LiveWithin: 10 * time.Second, DeadAfter: 5 * time.Minute, ChangesAtOnce: 64, CopiesAtOnce: 16, Transfers: 64, SlackPct: 5,
 		CopyBytesPerSec: 32 << 20, CatchUpWithin: 10 * time.Minute, AvoidFor: 30 * time.Minute, Cooldown: time.Minute,
-		SplitLoad: 50_000, SplitAfter: time.Minute, SplitBytes: 512 << 20, MergeAfter: 15 * time.Minute, SplitsAtOnce: 8, RangesPerNode: 256,
-		WholeBytes: 5 << 30, ChangeWithin: time.Minute}
+		SplitLoad: 50_000, SplitAfter: time.Minute, SplitBytes: 5 << 30, MergeAfter: 15 * time.Minute, SplitsAtOnce: 8, RangesPerNode: 256,
+		ChangeWithin: time.Minute}
 }
 
 // Two neighbours are merged only if together they are mergeBelow times below the split limits, so

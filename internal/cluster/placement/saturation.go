@@ -55,6 +55,9 @@ func (w *Workload) Saturated() Resource {
 	return Log
 }
 
+// leaderBound reports whether the node is saturated mostly by work that moves with its leaderships. w may be nil.
+func (w *Workload) leaderBound() bool { return w.Saturated() != "" && w.Pressure.LeaderPct > SparePct }
+
 // Bottleneck is a leader that has been saturated for Limits.SplitAfter.
 type Bottleneck struct {
 	Node     string
@@ -68,10 +71,12 @@ type Bottleneck struct {
 func Bottlenecks(s *State, r Reports, now op.Timestamp, limits Limits) (all []Bottleneck) {
 	p := planner{view: newView(s, r, now, limits), now: now}
 	busiest := map[int]int{} // Range indexes by node index.
+	ledOps := map[int]uint64{}
 	for i, g := range p.ranges() {
-		if !g.measured() || g.load.OpsPerSec < BusyOpsMin {
+		if !g.measured() {
 			continue
 		}
+		ledOps[g.leader] += g.load.OpsPerSec
 		if other, found := busiest[g.leader]; !found || g.load.OpsPerSec > p.groups[other].load.OpsPerSec {
 			busiest[g.leader] = i
 		}
@@ -80,6 +85,9 @@ func Bottlenecks(s *State, r Reports, now op.Timestamp, limits Limits) (all []Bo
 		i, leads := busiest[n]
 		if !leads || node.workload.Saturated() == "" || node.workload.Pressure.Lasted < limits.SplitAfter {
 			continue
+		}
+		if ledOps[n] < BusyOpsMin && !node.workload.leaderBound() {
+			continue // Something other than its ranges saturates the node.
 		}
 		if p.groups[i].load.Measured < limits.SplitAfter && !s.Ranges[i].SplitsAt(p.groups[i].load.HalfLoad) {
 			continue // The leader does not know yet whether the range has a hot key.
@@ -90,6 +98,8 @@ func Bottlenecks(s *State, r Reports, now op.Timestamp, limits Limits) (all []Bo
 			b.Why = wholeDisabled
 		case limits.LoadAlone && p.groups[i].load.OpsPerSec < limits.SplitLoad:
 			b.Why = wholeBelowLimit
+		case !limits.LoadAlone && p.groups[i].load.OpsPerSec < BusyOpsMin:
+			b.Why = wholeFewOps
 		case !e.splits():
 			b.Why = e.why
 		}

@@ -47,7 +47,7 @@ func newCluster(t testing.TB, seed uint64, nodes, zones, partitions, replication
 	c := &cluster{t: t, rnd: rand.New(rand.NewPCG(seed, 2)), s: s, limits: DefaultLimits(), down: map[string]time.Duration{},
 		groups: map[uint32]*fakeGroup{}, terms: map[uint32]uint64{}, made: map[string]int{}, sick: map[string]bool{}, used: map[uint32]bool{},
 		conditions: map[string]Condition{}}
-	c.limits.WholeBytes, c.limits.LoadAlone = 0, true // As with explicit settings; see byDefault.
+	c.limits.SplitBytes, c.limits.LoadAlone = 512<<20, true // As with explicit settings; see byDefault.
 	c.found(fsm.Meta, s.MetaGoal())
 	for i := range s.Ranges {
 		c.found(s.Ranges[i].ID, s.RangeGoal(&s.Ranges[i]))

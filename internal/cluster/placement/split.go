@@ -17,7 +17,6 @@ const (
 
 // The reasons for leaving a range whole although it is over a limit.
 const (
-	wholeEverywhere = "every node holds it, so a split would spread no data"
 	wholeOneNode    = "no other node can take a part of its load"
 	wholeManyRanges = "the nodes have enough partitions to balance the load"
 	wholeUnmeasured = "some nodes have not reported their utilization"
@@ -26,6 +25,7 @@ const (
 	wholeForwarded  = "every node holds it and no client routes by key, so a split would only add forwarding"
 	wholeDisabled   = "split-ops-per-second is 0"
 	wholeBelowLimit = "its load is below split-ops-per-second"
+	wholeFewOps     = "it has too few operations to be divided"
 	wholeCrossed    = "transactions or pipelines would cross every border that divides its load"
 	wholeHotKey     = "no border divides its load, as with one hot key"
 	wholeLargeKey   = "no border divides its size, as with one large key"
@@ -101,15 +101,12 @@ type excess struct {
 
 func (e excess) splits() bool { return e.g != nil }
 
-// sizeExcess decides whether range i is split because of its size. It counts only live nodes, so the
-// replacement of a dead node causes no split.
+// sizeExcess decides whether range i is split because of its size.
 func (p *planner) sizeExcess(i int) excess {
 	g, r, l := &p.groups[i], &p.s.Ranges[i], &p.limits
 	switch {
 	case l.SplitBytes == 0 || g.load.Bytes < l.SplitBytes:
 		return excess{}
-	case g.load.Bytes < l.WholeBytes && p.usable <= p.s.Wanted(r):
-		return excess{why: wholeEverywhere}
 	case !r.SplitsAt(g.load.HalfSize):
 		return excess{why: wholeLargeKey}
 	}
@@ -228,29 +225,41 @@ func leftShare(shares float64) float64 {
 
 // cannotRelieve returns why a second leader would not relieve the saturated leader of range i, or "".
 func (p *planner) cannotRelieve(i int) string {
-	leader := &p.nodes[p.groups[i].leader]
-	rank, resource := leader.rank.Settled(), leader.workload.Saturated()
-	someNode := func(has func(*Workload) bool) bool {
-		return slices.ContainsFunc(p.nodes, func(n node) bool { return n.workload != nil && n.rank.Settled() == rank && has(n.workload) })
+	if why := p.lacksOtherLeader(i); why != "" {
+		return why
 	}
-	switch {
-	case p.ranks[rank] <= 1:
-		return wholeOneNode
-	case p.unmeasured:
-		return wholeUnmeasured
-	case !someNode(func(w *Workload) bool { return w.Saturated() == "" }):
-		return wholeAllBusy
+	leader := p.nodes[p.groups[i].leader].workload
+	switch resource := leader.Saturated(); {
 	case p.usable > p.s.Wanted(&p.s.Ranges[i]):
 		return ""
 	// From here on, each node logs and applies all writes whether or not the range is split.
 	case resource == Log:
 		return wholeSameDisks
-	case resource == StateMachine && leader.workload.CPUPct <= SparePct:
+	case resource == StateMachine && leader.CPUPct <= SparePct:
 		return "" // Each half gets a core, and the idle ones pay for the forwarding.
 	case !p.routing:
 		return wholeForwarded
-	case !someNode(func(w *Workload) bool { return w.CPUPct <= SparePct }):
+	case !p.someOfLeadersRank(i, func(w *Workload) bool { return w.CPUPct <= SparePct }):
 		return wholeAllBusy
 	}
 	return ""
+}
+
+// lacksOtherLeader returns why no node can take work from the saturated leader of range i, or "".
+func (p *planner) lacksOtherLeader(i int) string {
+	switch {
+	case p.ranks[p.nodes[p.groups[i].leader].rank.Settled()] <= 1:
+		return wholeOneNode
+	case p.unmeasured:
+		return wholeUnmeasured
+	case !p.someOfLeadersRank(i, func(w *Workload) bool { return w.Saturated() == "" }):
+		return wholeAllBusy
+	}
+	return ""
+}
+
+// someOfLeadersRank reports whether has is true for the workload of a node that ranks like the leader of range i.
+func (p *planner) someOfLeadersRank(i int, has func(*Workload) bool) bool {
+	rank := p.nodes[p.groups[i].leader].rank.Settled()
+	return slices.ContainsFunc(p.nodes, func(n node) bool { return n.workload != nil && n.rank.Settled() == rank && has(n.workload) })
 }

@@ -53,6 +53,7 @@ func TestGathering(t *testing.T) {
 		"no meta leader":        {func(c *cluster) { c.groups[fsm.Meta].leader = "" }, ""},
 		"meta has a slow disk":  {func(c *cluster) { c.conditions["n00"] = Condition{SlowDisk: true} }, ""},
 		"meta syncs slowly":     {func(c *cluster) { c.conditions["n00"] = Condition{SyncTime: 2 * SlowSync} }, ""},
+		"meta's disk is slower": {func(c *cluster) { c.conditions["n00"] = Condition{SlowerDisk: true} }, ""},
 		"meta was deposed":      {func(c *cluster) { c.conditions["n00"] = Condition{Deposed: true} }, ""},
 		"meta is draining":      {func(c *cluster) { c.s.Node("n00").Status = Draining }, ""},
 		"meta is in a far zone": {func(c *cluster) { c.s.Node("n01").Zone, c.s.LeaderZones = "a", []string{"a"} }, ""},
@@ -114,6 +115,59 @@ func TestSpreadingNeedsTheReasonsForASplit(t *testing.T) {
 		}
 		if plan := c.plans(); strings.Contains(plan, whyRouted) != test.want {
 			t.Errorf("%s: the plan is %q", name, plan)
+		}
+	}
+}
+
+// boundBy returns the reports of a gathered cluster with plain clients and few operations, whose leader has a workload.
+func boundBy(c *cluster, w Workload) Reports {
+	c.machines.pressure.RoutingClients = false
+	reports := c.reports()
+	w.Pressure.Cores = 1
+	*reports["n00"].Workload = w
+	return reports
+}
+
+func TestWorkOfLeadersSpreadsThem(t *testing.T) {
+	for name, test := range map[string]struct {
+		w    Workload
+		want bool
+	}{
+		"sending":         {w: Workload{Pressure: Pressure{BacklogPct: 95, LeaderPct: 95, Lasted: time.Minute}}, want: true},
+		"scripts":         {w: Workload{CPUPct: 90, Pressure: Pressure{LeaderPct: 70, Lasted: time.Minute}}, want: true},
+		"a burst":         {w: Workload{CPUPct: 90, Pressure: Pressure{LeaderPct: 70, Lasted: time.Minute - 1}}},
+		"spare capacity":  {w: Workload{CPUPct: 70, Pressure: Pressure{LeaderPct: 70, Lasted: time.Minute}}},
+		"its disk":        {w: Workload{Pressure: Pressure{BacklogPct: 95, Lasted: time.Minute}}},
+		"its own clients": {w: Workload{CPUPct: 90, Pressure: Pressure{LeaderPct: 10, Lasted: time.Minute}}},
+		"a costly border": {w: Workload{CPUPct: 90, Samples: []Sample{pair(0, 16000, 20)}, Pressure: Pressure{LeaderPct: 70, Lasted: time.Minute}}},
+	} {
+		c := gathered(t, even(0, 0))
+		if plan := texts(Plan(c.s, boundBy(c, test.w), c.now, c.limits)); strings.Contains(plan, whyLeaderBound) != test.want {
+			t.Errorf("%s: the plan is %q", name, plan)
+		}
+	}
+}
+
+func TestWorkOfLeadersKeepsThemSpread(t *testing.T) {
+	for pct, want := range map[uint64]string{40: whyStillNeeded, 10: whyTogether} {
+		c := gathered(t, even(0, 0))
+		c.s.Spreading = Spreading{Active: true, Until: c.now, Hold: spreadHoldMin}
+		if plan := texts(Plan(c.s, boundBy(c, Workload{Pressure: Pressure{LeaderPct: pct}}), c.now, c.limits)); !strings.Contains(plan, want) {
+			t.Errorf("at %d%%, the plan is %q", pct, plan)
+		}
+	}
+}
+
+// No single range is busy, but together they saturate their leader.
+func TestBottleneckOfSeveralRanges(t *testing.T) {
+	for opsPerRange, want := range map[uint64]int{BusyOpsMin / 4: 1, BusyOpsMin / 10: 0} {
+		c := gathered(t, even(0, 0))
+		reports := boundBy(c, Workload{Pressure: Pressure{BacklogPct: 95, Lasted: time.Minute}})
+		for i := range reports["n00"].Replicas {
+			reports["n00"].Replicas[i].OpsPerSec = opsPerRange
+		}
+		if got := Bottlenecks(c.s, reports, c.now, c.limits); len(got) != want || want > 0 && got[0].Why != wholeFewOps {
+			t.Errorf("with %d operations a second in each range, the bottlenecks are %v", opsPerRange, got)
 		}
 	}
 }

@@ -23,8 +23,11 @@ type Workload struct {
 type Pressure struct {
 	// Cores is the number of cores that the process may use.
 	Cores uint64
-	// ApplyPct and BacklogPct are the highest partition.Load.Applying and Backlog of the ranges that the node leads.
-	ApplyPct, BacklogPct uint64
+	// ApplyPct is the highest partition.Load.Applying of the ranges that the node leads.
+	ApplyPct uint64
+	// BacklogPct is the sum of their partition.Load.Backlog, because they share the node's disk and link. It is at least the
+	// share of the time in which entries wait for that link (partition.Metrics.Sending).
+	BacklogPct uint64
 	// Lasted is for how long the node has had no capacity to spare.
 	Lasted time.Duration `codec:"ms"`
 	// LimitOpsPerSec is the highest rate that the node led when a backlog or waits for a core last saturated it, or 0
@@ -32,6 +35,9 @@ type Pressure struct {
 	LimitOpsPerSec uint64
 	// RoutingClients is set if the node has recently served a client that sends requests to their leaders.
 	RoutingClients bool
+	// LeaderPct is the utilization by work that only a leader does: the higher of the share of the cores that runs long scripts
+	// and reads, and the share of the time in which entries wait for the link. It is 0 below cluster version 11.
+	LeaderPct uint64 `codec:"omitempty"`
 }
 
 // Sample stands for the transactions and pipelines that resemble a sampled one.

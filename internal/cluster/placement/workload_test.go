@@ -123,31 +123,17 @@ func (c *cluster) expectRanges(when string, want int) {
 	}
 }
 
-func TestSizeSplitsOnlyToSpreadData(t *testing.T) {
+func TestOneSizeBoundAppliesOnAnyCluster(t *testing.T) {
 	const split = "split partition 1 at slot 8192 (" + whySize + ")"
-	expect(t, "small", byDefault(t, 4, 1, even(0, 256<<20)).splitsAndMerges(), "")
-	expect(t, "one node", byDefault(t, 1, 1, even(0, 4<<30)).splitsAndMerges(), wholeEverywhere)
-	expect(t, "at the bound", byDefault(t, 3, 1, even(0, 5<<30)).splitsAndMerges(), split)
-	oneKey := newWorld(1, func(i int) (uint64, uint64) { return 0, uint64(boolToInt(i == 9)) << 30 })
+	for _, nodes := range []int{1, 3, 5} {
+		expect(t, "below the bound", byDefault(t, nodes, 1, even(0, 4<<30)).splitsAndMerges(), "")
+		expect(t, "at the bound", byDefault(t, nodes, 1, even(0, 5<<30)).splitsAndMerges(), split)
+	}
+	oneKey := newWorld(1, func(i int) (uint64, uint64) { return 0, uint64(boolToInt(i == 9)) << 33 })
 	expect(t, "one large key", byDefault(t, 4, 1, oneKey).splitsAndMerges(), wholeLargeKey)
-	c := byDefault(t, 3, 1, even(0, 4<<30))
-	expect(t, "three nodes", c.splitsAndMerges(), wholeEverywhere)
-	c.limits.WholeBytes = 0
-	expect(t, "an explicit limit", c.splitsAndMerges(), split)
+	c := byDefault(t, 3, 1, even(0, 8<<30))
 	c.limits.SplitBytes = 0
 	expect(t, "no limit", c.splitsAndMerges(), "")
-	c.limits = DefaultLimits()
-	c.down["n02"] = 0
-	c.run(time.Minute)
-	c.join("")
-	c.run(time.Hour)
-	c.expectRanges("after the replacement of a dead node", 1)
-	c.join("")
-	c.calm()
-	c.checkSplit()
-	if replicas, _ := c.counts(); replicas["m02"] == 0 {
-		t.Errorf("the fourth node has no replica: %v", replicas)
-	}
 }
 
 func TestLoadSplitsOnlyWhenItPays(t *testing.T) {
@@ -317,8 +303,8 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 		"split by size alone":      {c: byDefault(t, 3, 8, large), want: 1},
 		"partitions is 3":          {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.s.MinRanges = 3 }, want: 3},
 		"near the bound":           {c: byDefault(t, 3, 2, even(0, 4<<30)), want: 2},
-		"an explicit size":         {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.limits.WholeBytes = 0 }, want: 8},
-		"a fourth node is down":    {c: byDefault(t, 4, 8, large), tune: func(c *cluster) { c.down["n03"] = 0 }, want: 8},
+		"an explicit size":         {c: byDefault(t, 3, 8, large), tune: func(c *cluster) { c.limits.SplitBytes = 512 << 20 }, want: 8},
+		"a fourth node is down":    {c: byDefault(t, 4, 8, large), tune: func(c *cluster) { c.down["n03"] = 0 }, want: 1},
 		"no workload reports":      {c: byDefault(t, 3, 2, even(0, 0)), tune: func(c *cluster) { c.machines = nil }, want: 2},
 		"the CPU is needed":        {c: byDefault(t, 3, 2, busy), want: 2},
 		"one node":                 {c: byDefault(t, 1, 2, busy), want: 1},
@@ -326,7 +312,7 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 		"crossed on five nodes":    {c: byDefault(t, 5, 2, busy, pair(0, 16000, 20)), want: 1},
 		"an explicit load":         {c: byDefault(t, 3, 4, busy, pair(0, 8000, 20)), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, busyOps }, want: 4},
 		"too large to become one":  {c: byDefault(t, 3, 4, even(busyOps, 6<<30), pair(0, 16000, 10)), tune: noSplits, want: 4},
-		"large on five nodes":      {c: byDefault(t, 5, 2, even(0, 512<<20), pair(0, 16000, 1)), want: 2},
+		"large on five nodes":      {c: byDefault(t, 5, 2, even(0, 4<<30), pair(0, 16000, 1)), want: 2},
 		"idle on five nodes":       {c: byDefault(t, 5, 4, even(0, 0)), want: 1},
 		"idle, with a load limit":  {c: byDefault(t, 5, 4, even(0, 0)), tune: func(c *cluster) { c.limits.LoadAlone = true }, want: 4},
 		"idle, with no load limit": {c: byDefault(t, 3, 2, large), tune: func(c *cluster) { c.limits.LoadAlone, c.limits.SplitLoad = true, 0 }, want: 1},
@@ -345,8 +331,8 @@ func TestMergeOfBordersThatDoNotPay(t *testing.T) {
 	c.groups[2].measured = c.limits.MergeAfter - 1
 	expect(t, "too early", c.splits(), "")
 	c.groups[2].measured, c.groups[2].leader = time.Hour, ""
-	expect(t, "no leader", c.splitsAndMerges(), wholeEverywhere)
-	c = byDefault(t, 3, 6, large)
+	expect(t, "no leader", c.splitsAndMerges(), "")
+	c = byDefault(t, 3, 6, even(0, 9<<30))
 	c.limits.AlwaysSpread = true
 	for _, g := range c.groups {
 		g.leader, g.measured = "n00", time.Minute

@@ -7,6 +7,7 @@ import (
 
 	"kahuna/internal/base/clock"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/op"
 )
 
 const (
@@ -31,15 +32,17 @@ func (m *Monitor) Condition(node string) placement.Condition {
 }
 
 func (m *Monitor) ownVerdicts() ownVerdicts {
-	own := ownVerdicts{speed: m.syncs.read(),
-		failure: m.penalty.read(m.cfg.Clock.Mono())}
+	now := m.cfg.Clock.Mono()
+	own := ownVerdicts{speed: m.syncs.read(), failure: m.penalty.read(now)}
+	// An older node cannot decode the verdict, and its planner would move the leaderships back.
+	own.slowerDisk = m.syncs.slower(now) && m.cfg.Router.Version().Get() >= op.V11
 	return own
 }
 
 func conditionOf(stats nodeStats, own ownVerdicts) placement.Condition {
 	return placement.Condition{
 		DiskFull: stats.diskUsed > 0 && stats.diskFree == 0, SlowDisk: own.speed.slow, SyncTime: own.speed.low,
-		Stalled: own.failure == stalled, Deposed: own.failure == deposed,
+		SlowerDisk: own.slowerDisk, Stalled: own.failure == stalled, Deposed: own.failure == deposed,
 	}
 }
 
@@ -55,7 +58,7 @@ func (m *Monitor) watchSyncs(ctx context.Context) {
 		runtime.Gosched()
 		cpuWait := time.Since(due)
 		now := m.cfg.Clock.Mono()
-		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, m.peerTimes(now).syncs)
+		m.syncs.add(now, m.cfg.Log.SyncProgress(), cpuWait, m.peerTimes(now))
 		m.setPace()
 	}
 }

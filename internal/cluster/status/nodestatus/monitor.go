@@ -65,6 +65,9 @@ type Config struct {
 	// RoutingClients reports whether a client that routes by key has made a request since the previous call.
 	// It may be nil.
 	RoutingClients func() bool
+	// LeaderWork returns the total times for which entries have waited for the node's link, and for which long scripts and
+	// reads have used a core. It is required with CPU.
+	LeaderWork func() (sending, computing time.Duration)
 
 	Endpoint *rpc.Endpoint
 	Store    *storage.Store

@@ -38,9 +38,15 @@ type ownVerdicts struct {
 
 // optionalVerdicts is the end of ownVerdicts, which is not sent if it is zero.
 type optionalVerdicts struct {
-	failure leaderFailure
+	failure      leaderFailure
+	timeVerdicts `codec:"omitempty"`
+}
+
+// timeVerdicts is the end of optionalVerdicts, which is not sent if it is zero.
+type timeVerdicts struct {
 	// quorumRoundTrip is the time in which the node reaches a majority. It is 0 until the node has measured it.
-	quorumRoundTrip time.Duration `codec:"omitempty"`
+	quorumRoundTrip time.Duration
+	slowerDisk      bool `codec:"omitempty"`
 }
 
 // summaryResponse holds the groups that changed.

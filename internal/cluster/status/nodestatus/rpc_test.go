@@ -19,7 +19,7 @@ func TestWireFormat(t *testing.T) {
 		"ac02 01 00 00 000000 00 00 00 020401")
 	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, own: ownVerdicts{optionalVerdicts: optionalVerdicts{failure: stalled}}},
 		"ac02 01 00 00 000000 00 00 00 000000 02")
-	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, own: ownVerdicts{optionalVerdicts: optionalVerdicts{quorumRoundTrip: 3}}},
+	rpctest.GoldenUnframed(t, statusResponse{version: version{300, 1}, own: ownVerdicts{optionalVerdicts: optionalVerdicts{timeVerdicts: timeVerdicts{quorumRoundTrip: 3}}}},
 		"ac02 01 00 00 000000 00 00 00 000000 00 06")
 	rpctest.Golden(t, statusResponse{
 		version: version{300, 5}, since: 2, stats: nodeStats{1000, 2000, 40}, removed: []uint32{9},

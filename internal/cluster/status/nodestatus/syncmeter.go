@@ -18,6 +18,13 @@ const (
 	slowFactor = 5
 	// slowFor is how long a disk counts as slow after it was last found slow. It prevents flapping.
 	slowFor = time.Minute
+	// A disk that is not slow is slower if its syncs take slowerSync, and slowerFactor times as long as those of most nodes.
+	// That must hold in slowerReadings more readings than it does not. The verdict then lasts for slowerFor, so a noisy
+	// disk does not get its leaderships back in each quiet period.
+	slowerSync     = 15 * time.Millisecond
+	slowerFactor   = 4
+	slowerReadings = 15
+	slowerFor      = 15 * time.Minute
 	// A sync is attributed to the disk only if it takes cpuWaitFactor times as long as the wait for a CPU.
 	cpuWaitFactor = 4
 )
@@ -42,15 +49,17 @@ type syncReading struct {
 
 // syncMeter decides whether this node's disk is slow. It is safe for concurrent use.
 type syncMeter struct {
-	mu        sync.Mutex
-	progress  wal.SyncProgress // at the last reading
-	readings  []syncReading    // oldest first
-	speed     diskSpeed
-	slowUntil time.Duration // on the monotonic clock
+	mu       sync.Mutex
+	progress wal.SyncProgress // at the last reading
+	readings []syncReading    // oldest first
+	speed    diskSpeed
+	// slowUntil and slowerUntil are on the monotonic clock.
+	slowUntil, slowerUntil time.Duration
+	slowerCount            int // toward slowerReadings
 }
 
-// add takes a reading. peers holds diskSpeed.high of the other nodes that have recently reported one.
-func (m *syncMeter) add(now time.Duration, progress wal.SyncProgress, cpuWait time.Duration, peers []time.Duration) {
+// add takes a reading.
+func (m *syncMeter) add(now time.Duration, progress wal.SyncProgress, cpuWait time.Duration, peers peerTimes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	reading := syncReading{cpuWait: cpuWait}
@@ -63,11 +72,29 @@ func (m *syncMeter) add(now time.Duration, progress wal.SyncProgress, cpuWait ti
 	m.readings = append(m.readings[max(0, len(m.readings)+1-syncWindow):], reading)
 
 	m.speed = speedOf(m.readings)
-	usual := upperMedian(append(slices.Clone(peers), m.speed.high))
+	usual := upperMedian(append(slices.Clone(peers.syncs), m.speed.high))
 	if m.speed.low > placement.SlowSync && m.speed.low > slowFactor*usual {
 		m.slowUntil = now + slowFor
 	}
 	m.speed.slow = now < m.slowUntil
+
+	// Another leader gains little if the distance to the quorum costs more than the disk.
+	slower := m.speed.low > max(slowerSync, slowerFactor*usual, peers.quorumRoundTrip())
+	if slower && !m.speed.slow {
+		m.slowerCount = min(m.slowerCount+1, slowerReadings)
+	} else {
+		m.slowerCount = max(m.slowerCount-1, 0)
+	}
+	if m.slowerCount == slowerReadings {
+		m.slowerUntil = now + slowerFor
+	}
+}
+
+// slower returns placement.Condition.SlowerDisk.
+func (m *syncMeter) slower(now time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return now < m.slowerUntil
 }
 
 func (m *syncMeter) read() diskSpeed {

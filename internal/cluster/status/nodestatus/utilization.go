@@ -22,13 +22,13 @@ const (
 // ledLoad summarizes the loads of the partitions that a node leads.
 type ledLoad struct {
 	opsPerSec               float64
-	applying, backlog       float64 // the highest values
+	applyingMax             float64
 	applyingSum, backlogSum float64
 }
 
 func (l *ledLoad) add(p *partition.Load) {
 	l.opsPerSec += p.OpsPerSec
-	l.applying, l.backlog = max(l.applying, p.Applying), max(l.backlog, p.Backlog)
+	l.applyingMax = max(l.applyingMax, p.Applying)
 	l.applyingSum, l.backlogSum = l.applyingSum+p.Applying, l.backlogSum+p.Backlog
 }
 
@@ -39,6 +39,8 @@ type reading struct {
 	cores        int
 	led          ledLoad
 	routing      bool // as Config.RoutingClients returns it
+	// sending and computing are as Config.LeaderWork returns them.
+	sending, computing time.Duration
 }
 
 // utilizationMeter derives the measures of a placement.Workload from readings. It is safe for concurrent use.
@@ -67,11 +69,14 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	first := u.last.cores == 0
+	var sending, computing float64 // the shares since the last reading
 	if passed := (r.at - u.last.at).Seconds(); !first && passed > 0 {
 		used := r.used - u.last.used
 		// The total can fall, because the waits of a thread that has ended no longer count.
 		waited := min(max(0, r.waited-u.last.waited), waitsPerUseMax*used)
 		share := (used + waited).Seconds() / passed / float64(r.cores)
+		sending = (r.sending - u.last.sending).Seconds() / passed
+		computing = (r.computing - u.last.computing).Seconds() / passed / float64(r.cores)
 		old := math.Exp2(-passed / cpuHalfLife.Seconds())
 		u.cpu = old*u.cpu + (1-old)*min(share, 1)
 		u.used = old*u.used + (1-old)*min(used.Seconds()/passed/float64(r.cores), 1)
@@ -80,7 +85,7 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 
 	w, p := &u.current, &u.current.Pressure
 	w.CPUPct = percent(u.cpu)
-	p.Cores, p.ApplyPct, p.BacklogPct = uint64(r.cores), percent(r.led.applying), percent(r.led.backlog)
+	p.Cores, p.ApplyPct, p.BacklogPct = uint64(r.cores), percent(r.led.applyingMax), percent(max(r.led.backlogSum, sending))
 	if first || w.UtilizationPct() <= placement.SparePct {
 		u.spareAt = r.at
 	}
@@ -90,6 +95,10 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	}
 	p.RoutingClients = r.at < u.routingUntil
 	resource := w.Saturated()
+	p.LeaderPct = percent(max(sending, computing))
+	if resource == placement.CPU { // Its entries may be slow for that reason.
+		p.LeaderPct = percent(computing)
+	}
 	waits := resource == placement.Log || resource == placement.CPU && percent(u.used) <= placement.SparePct
 	switch {
 	case waits && p.Lasted >= placement.LimitAfter && r.led.opsPerSec >= placement.BusyOpsMin:
@@ -107,7 +116,7 @@ func (u *utilizationMeter) add(r reading, keep time.Duration) {
 	if w.CPUPct <= placement.SparePct {
 		cpu = u.used
 	}
-	latest := peak{percent(max(cpu, r.led.applyingSum, r.led.backlogSum)), r.at}
+	latest := peak{percent(max(cpu, r.led.applyingSum, r.led.backlogSum, sending)), r.at}
 	u.peaks = slices.DeleteFunc(u.peaks, func(p peak) bool { return p.pct <= latest.pct || r.at-p.at > keep })
 	u.peaks = append(u.peaks, latest)
 	w.PeakPct = u.peaks[0].pct

@@ -39,6 +39,7 @@ func (m *Monitor) watchWorkloads(ctx context.Context) {
 func (m *Monitor) takeReading() reading {
 	r := reading{at: m.cfg.Clock.Mono(), routing: m.cfg.RoutingClients != nil && m.cfg.RoutingClients()}
 	r.used, r.waited, r.cores = m.cfg.CPU()
+	r.sending, r.computing = m.cfg.LeaderWork()
 	m.local.mu.Lock()
 	defer m.local.mu.Unlock()
 	r.led = m.local.led
@@ -82,6 +83,9 @@ func (m *Monitor) workloadOf(node string) *placement.Workload {
 // workload returns this node's workload.
 func (m *Monitor) workload() placement.Workload {
 	w := m.utilization.read()
+	if m.cfg.Router.Version().Get() < op.V11 {
+		w.Pressure.LeaderPct = 0 // Older nodes cannot decode it.
+	}
 	w.Samples = m.sampler.samples(m.cfg.Clock.Mono())
 	m.local.mu.Lock()
 	defer m.local.mu.Unlock()

@@ -46,25 +46,25 @@ func TestUtilizationMeter(t *testing.T) {
 			t.Errorf("after %v with %d busy cores, the workload is %+v, want %s", d, busyCores, w, want)
 		}
 	}
-	run(workloadInterval, 4, "0 0 {4 0 0 0s 0 false}")
+	run(workloadInterval, 4, "0 0 {4 0 0 0s 0 false 0}")
 	r.routing = true
-	run(5*time.Minute, 4, "100 100 {4 0 0 4m40s 0 true}")
+	run(5*time.Minute, 4, "100 100 {4 0 0 4m40s 0 true 0}")
 	r.routing = false
-	run(14*time.Minute, 1, "25 100 {4 0 0 0s 0 false}")
-	run(5*time.Minute, 1, "25 25 {4 0 0 0s 0 false}")
+	run(14*time.Minute, 1, "25 100 {4 0 0 0s 0 false 0}")
+	run(5*time.Minute, 1, "25 25 {4 0 0 0s 0 false 0}")
 
 	// Two partitions are no limit on two cores, but would be as one.
 	r.led.add(&partition.Load{Applying: 0.4})
 	r.led.add(&partition.Load{Applying: 0.4})
-	run(time.Minute, 1, "25 80 {4 40 0 0s 0 false}")
+	run(time.Minute, 1, "25 80 {4 40 0 0s 0 false 0}")
 	r.led = ledLoad{}
 	r.led.add(&partition.Load{OpsPerSec: 700, Backlog: 0.9})
-	run(time.Minute, 1, "25 90 {4 0 90 1m0s 700 false}")
+	run(time.Minute, 1, "25 90 {4 0 90 1m0s 700 false 0}")
 	r.led.opsPerSec = 300
-	run(time.Minute, 1, "25 90 {4 0 90 2m0s 700 false}")
+	run(time.Minute, 1, "25 90 {4 0 90 2m0s 700 false 0}")
 	r.led = ledLoad{}
-	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false}")
-	run(placement.LimitMemoryMax, 1, "25 25 {4 0 0 0s 0 false}")
+	run(time.Hour, 1, "25 25 {4 0 0 0s 700 false 0}")
+	run(placement.LimitMemoryMax, 1, "25 25 {4 0 0 0s 0 false 0}")
 }
 
 func TestWaitsForACoreCount(t *testing.T) {
@@ -120,5 +120,32 @@ func TestSampleSlots(t *testing.T) {
 	}
 	if got := slotsOf(keys); len(got) != sampleSlotsMax || got[0] != slices.Min(all) || got[len(got)-1] != slices.Max(all) {
 		t.Errorf("1000 keys have the slots %v", got)
+	}
+}
+
+func TestWorkOfALeader(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		used, sending, computing time.Duration // in each reading, on two cores
+		backlogs                 []float64
+		want                     string
+	}{
+		"the link":                {2 * s, 9 * s, 0, nil, "90 90"},
+		"scripts":                 {19 * s, 0, 16 * s, nil, "0 80"},
+		"slow for lack of a core": {19 * s, 9 * s, 0, nil, "90 0"},
+		"a disk for three ranges": {2 * s, 0, 0, []float64{0.3, 0.3, 0.2}, "80 0"},
+	} {
+		var u utilizationMeter
+		r := reading{cores: 2}
+		for _, backlog := range test.backlogs {
+			r.led.add(&partition.Load{Backlog: backlog})
+		}
+		for range 20 {
+			r.at, r.used, r.sending, r.computing = r.at+workloadInterval, r.used+test.used, r.sending+test.sending, r.computing+test.computing
+			u.add(r, time.Minute)
+		}
+		if p := u.read().Pressure; fmt.Sprint(p.BacklogPct, p.LeaderPct) != test.want {
+			t.Errorf("%s: the pressure is %+v, want %s", name, p, test.want)
+		}
 	}
 }
