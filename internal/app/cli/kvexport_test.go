@@ -293,13 +293,14 @@ func TestUndoAfterASignal(t *testing.T) {
 }
 
 func undoAfterASignal(t *testing.T, batchEnds bool) {
-	// A pessimistic transaction delays the second batch, so the signal arrives during the deletion.
+	// A pessimistic transaction delays the second batch, so the signal arrives during the deletion. The user may not run MULTI.
 	s := startKV(t, "KAHUNA_TRANSACTION_WRITER_WAIT_MS=20000")
 	mset := "cli MSET"
 	for i := range 3 * batchKeysMax {
 		mset += fmt.Sprintf(" p%03d v", i)
 	}
 	s.output(mset)
+	s.output("cli ACL SETUSER default -multi")
 	blocker := client.New(client.Options{Addrs: []string{s.addr}})
 	defer blocker.Close()
 	if _, err := blocker.Pipeline(t.Context(), []string{"BEGIN", "PESSIMISTIC", "TIMEOUT", "300000"}, []string{"GET", fmt.Sprint("p", batchKeysMax)}); err != nil {

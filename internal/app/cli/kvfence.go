@@ -11,9 +11,6 @@ import (
 	"kahuna/internal/app/remote"
 )
 
-// errHoldEnded is the error of a fenced write that has found a hold missing.
-var errHoldEnded = errors.New("a hold has ended")
-
 // fences returns the holds that --if-held requires, or nil without that flag.
 func (c *session) fences() ([]lockrun.Hold, error) {
 	if !c.Bool("if-held") {
@@ -54,19 +51,9 @@ func (c *session) writeFenced(holds []lockrun.Hold, write []string) (int64, erro
 	}
 	pool := client.NewPool(c.Options)
 	defer pool.Close()
-	result, err := c.commitFenced(ctx, pool, client.TxnOptions{}, holds[1:], write)
-	if errors.Is(err, errHoldEnded) {
-		return 0, nil
-	}
-	return result, err
-}
-
-// commitFenced runs a write in a transaction that commits only if all holds exist. It returns the integer reply, or
-// errHoldEnded.
-func (c *session) commitFenced(ctx context.Context, pool *client.Pool, o client.TxnOptions, holds []lockrun.Hold, write []string) (int64, error) {
 	var reply client.Reply
-	err := pool.TxnWith(ctx, o, func(tx *client.Tx) (err error) {
-		for _, h := range holds {
+	err := pool.Txn(ctx, func(tx *client.Tx) (err error) {
+		for _, h := range holds[1:] {
 			if err := tx.AssertHeld(ctx, h.Name, h.Token); err != nil {
 				return err
 			}
@@ -76,7 +63,7 @@ func (c *session) commitFenced(ctx context.Context, pool *client.Pool, o client.
 	})
 	switch {
 	case remote.HasPrefix(err, "NOTHELD"):
-		return 0, errHoldEnded
+		return 0, nil
 	case errors.Is(err, context.DeadlineExceeded) && !client.Uncertain(err):
 		return 0, exit.With(exit.Unavailable, err)
 	}

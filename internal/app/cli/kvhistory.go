@@ -38,8 +38,12 @@ func kvHistory(c *session) error {
 		if len(versions) == 0 && before == nil {
 			return c.no(fmt.Errorf("key %q has no history", c.args[0]))
 		}
+		events, err := deletionEvents(c, versions)
+		if err != nil {
+			return err
+		}
 		for i := range versions {
-			if err := printVersionOfKey(c, escape, versions[i].Parts); err != nil {
+			if err := printVersionOfKey(c, escape, versions[i].Parts, events); err != nil {
 				return err
 			}
 		}
@@ -51,8 +55,8 @@ func kvHistory(c *session) error {
 	}
 }
 
-// printVersionOfKey prints an entry of KHISTORY.
-func printVersionOfKey(c *session, escape escaper, entry []client.Reply) error {
+// printVersionOfKey prints an entry of KHISTORY. events is the result of deletionEvents.
+func printVersionOfKey(c *session, escape escaper, entry []client.Reply, events map[int64]*client.Reply) error {
 	if len(entry) < 2 {
 		return remote.Malformed("KHISTORY")
 	}
@@ -61,11 +65,7 @@ func printVersionOfKey(c *session, escape escaper, entry []client.Reply) error {
 		e.value = &entry[2]
 	}
 	if e.value != nil && e.value.Nil() {
-		event, err := deletionEvent(c, e)
-		if err != nil {
-			return err
-		}
-		e.event = cmp.Or(event, &client.Reply{Kind: '_'})
+		e.event = cmp.Or(events[e.revision.Int], &client.Reply{Kind: '_'})
 	}
 	date := time.UnixMilli(op.Timestamp(e.timestamp.Int).UnixMilli()).UTC().Format("2006-01-02T15:04:05.000Z")
 	columns, object := describeChange(c, escape, e)
@@ -73,18 +73,31 @@ func printVersionOfKey(c *session, escape escaper, entry []client.Reply) error {
 	return c.print(fmt.Sprintf("%d\t%s%s", e.revision.Int, date, columns), object)
 }
 
-// deletionEvent returns the cause of a deletion, which only the change feed has. It returns nil if the feed no longer
-// reaches back to it, or if the user may not read the feed.
-func deletionEvent(c *session, deletion changeEntry) (*client.Reply, error) {
-	since := strconv.FormatInt(deletion.timestamp.Int-1, 10)
-	_, changes, err := c.page("KCHANGES", deletion.key.Text, "SINCE", since, "COUNT", "1", "EXACT", "KEYSONLY", "META")
-	if errors.Is(err, client.ErrCollected) || remote.HasPrefix(err, "NOPERM") {
-		return nil, nil
-	}
-	for i := range changes { // The expiry of the previous revision can have the same timestamp.
-		if e, ok := parseChangeEntry(&changes[i], true); ok && e.revision.Int == deletion.revision.Int {
-			return e.event, nil
+// deletionEvents returns the causes of the deletions among entries of KHISTORY, by revision. Only the change feed has them.
+// It omits those to which the feed no longer reaches back, and all if the user may not read the feed.
+func deletionEvents(c *session, versions []client.Reply) (map[int64]*client.Reply, error) {
+	var pending []int64 // the timestamps of the deletions, oldest first
+	for _, v := range slices.Backward(versions) {
+		if len(v.Parts) > 2 && v.Parts[2].Nil() {
+			pending = append(pending, v.Parts[1].Int)
 		}
 	}
-	return nil, err
+	events := map[int64]*client.Reply{}
+	for len(pending) > 0 {
+		next, changes, err := c.page("KCHANGES", c.args[0], "SINCE", strconv.FormatInt(pending[0]-1, 10),
+			"COUNT", strconv.Itoa(historyPageMax), "EXACT", "KEYSONLY", "META")
+		if remote.HasPrefix(err, "NOPERM") {
+			break
+		}
+		if err != nil && !errors.Is(err, client.ErrCollected) {
+			return nil, err
+		}
+		for i := range changes {
+			if e, ok := parseChangeEntry(&changes[i], true); ok {
+				events[e.revision.Int] = e.event
+			}
+		}
+		pending = slices.DeleteFunc(pending[1:], func(at int64) bool { return at <= next.Int })
+	}
+	return events, nil
 }

@@ -21,7 +21,7 @@ import (
 
 const kvImportHelp = `FILE is the output of kahuna kv export, consul kv export or etcdctl get --prefix -w json, or - for standard input.
 The command checks the whole file and the user's permissions, and then writes the keys that differ in one transaction.
-If they exceed 1 MiB, or about 3,000 small keys, it says so and writes them in batches, unless --replace or --base is given.
+If they exceed the size of a transaction, it says so and writes them in batches, unless --replace or --base is given.
 It never lowers a sequence, and overwrites a key with a stream only with --replace.
 With --replace, standard error names the deleted keys, and shows the command that restores them from the history.
 After an error or an interruption, repeat the command. --timeout applies to each transaction.

@@ -74,33 +74,42 @@ func TestPrefixDeletion(t *testing.T) {
 	firstPage := fmt.Sprintf("*2\r\n+pa\r\n*%d%s", batchKeysMax, strings.Repeat("\r\n%1\r\n+key\r\n+pa", batchKeysMax))
 	on := func(request, reply string) step { return step{request: request, reply: reply} }
 	now, pageOne := on("TIMESTAMP", ":9"), on(list+" ASOF 9", firstPage)
-	listed := func(more ...step) []step {
-		return append([]step{now, pageOne, on(list+" ASOF 9 AFTER pa", lastPage)}, more...)
-	}
 	first, last := on("DEL"+strings.Repeat(" pa", batchKeysMax), ":7"), on("DEL pz", ":1")
-	begin, assert, commit := on("BEGIN PESSIMISTIC", ":10"), on("LOCKASSERT l 5", "+OK"), on("COMMIT", ":11")
-	fenced := func(more ...step) []step { return append(listed(begin, assert, first, commit, begin), more...) }
+	multi, noMulti := on("MULTI", "+OK"), on("MULTI", "-NOPERM no")
+	queued := func(s step) step { return on(s.request, "+QUEUED") }
+	atomic := func(exec step, more ...step) []step {
+		return append([]step{now, pageOne, on(list+" ASOF 9 AFTER pa", lastPage), multi, queued(first), queued(last), exec}, more...)
+	}
+	// listed is followed by batches.
+	listed := func(more ...step) []step { return append(atomic(step{})[:3], append([]step{noMulti}, more...)...) }
+	assert := on("LOCKASSERT l 5", "+QUEUED")
+	fenced := func(exec step) []step { return slices.Insert(atomic(exec), 4, assert) }
+	const both = "*2\r\n:7\r\n:1"
 	for name, x := range map[string]struct {
 		steps []step
 		code  int
 		says  string
 	}{
-		"healthy":        {steps: listed(first, last)},
-		"slow batches":   {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
-		"election":       {steps: listed(first, on("DEL pz", clusterDown), last)},
-		"no TIMESTAMP":   {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), first, last}},
-		"collected":      {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(list+" AFTER pa", lastPage), first, last}},
-		"refused list":   {[]step{now, on(pageOne.request, "-ERR too long"), on(list, "-ERR too long")}, exit.Refused, "too long"},
-		"bare names":     {[]step{now, on(pageOne.request, "*2\r\n$-1\r\n*1\r\n+pz")}, exit.Fatal, "malformed"},
-		"late reply":     {listed(first, step{"DEL pz", ":1", slow + 2*time.Millisecond}), exit.Uncertain, uncertain},
-		"lost reply":     {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
-		"down at first":  {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
-		"down later":     {listed(first, on("DEL pz", clusterDown)), exit.Uncertain, "deleting 7 keys;"},
-		"no DEL":         {listed(on(first.request, "-NOPERM no")), exit.NoPermission, "deleting 0 keys: NOPERM"},
-		"signal":         {listed(step{first.request, ":7", slow}), exit.Fatal, "deleting 7 keys: interrupted"},
-		"hold ends":      {fenced(on(assert.request, "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
-		"ends at commit": {fenced(assert, last, on("COMMIT", "-NOTHELD no")), exit.No, "deleting 7 keys: a surrounding lock"},
-		"conflict":       {steps: fenced(assert, last, on("COMMIT", "-CONFLICT no"), begin, assert, last, commit)},
+		"one transaction": {steps: atomic(on("EXEC", both))},
+		"a slow one":      {steps: atomic(step{"EXEC", both, callTimeoutDefault + batchKeysMax*deletionTimePerKey})},
+		"a late one":      {atomic(step{"EXEC", both, 2 * callTimeoutDefault}), exit.Uncertain, "deleting 0 keys, and possibly up to 201 more"},
+		"its election":    {steps: atomic(on("EXEC", clusterDown), multi, queued(first), queued(last), on("EXEC", both))},
+		"too large":       {steps: atomic(on("EXEC", "-ERR the transaction is too large"), first, last)},
+		"fenced":          {steps: fenced(on("EXEC", "*3\r\n+OK\r\n:7\r\n:1"))},
+		"hold ends":       {fenced(on("EXEC", "-NOTHELD no")), exit.No, "deleting 0 keys: a surrounding lock"},
+		"batches":         {steps: listed(first, last)},
+		"slow batches":    {steps: listed(step{first.request, ":7", slow}, step{"DEL pz", ":1", slow})},
+		"election":        {steps: listed(first, on("DEL pz", clusterDown), last)},
+		"no TIMESTAMP":    {steps: []step{on("TIMESTAMP", "-NOPERM no"), on(list, firstPage), on(list+" AFTER pa", lastPage), noMulti, first, last}},
+		"collected":       {steps: []step{now, pageOne, on(list+" ASOF 9 AFTER pa", "-ERR collected"), on(list+" AFTER pa", lastPage), noMulti, first, last}},
+		"refused list":    {[]step{now, on(pageOne.request, "-ERR too long"), on(list, "-ERR too long")}, exit.Refused, "too long"},
+		"bare names":      {[]step{now, on(pageOne.request, "*2\r\n$-1\r\n*1\r\n+pz")}, exit.Fatal, "malformed"},
+		"late reply":      {listed(first, step{"DEL pz", ":1", slow + 3*time.Millisecond}), exit.Uncertain, uncertain},
+		"lost reply":      {listed(first, on("DEL pz", ""), on("no retry", ":0")), exit.Uncertain, uncertain},
+		"down at first":   {listed(on(first.request, clusterDown)), exit.Unavailable, "deleting 0 keys;"},
+		"down later":      {listed(first, on("DEL pz", clusterDown)), exit.Uncertain, "deleting 7 keys;"},
+		"no DEL":          {listed(on(first.request, "-NOPERM no")), exit.NoPermission, "deleting 0 keys: NOPERM"},
+		"signal":          {listed(step{first.request, ":7", slow}), exit.Fatal, "deleting 7 keys: interrupted"},
 	} {
 		test := func(t *testing.T) {
 			var serving sync.WaitGroup
@@ -112,11 +121,11 @@ func TestPrefixDeletion(t *testing.T) {
 				serving.Go(func() { server.serve(t, theirs) })
 				return ours, nil
 			}
-			c := &session{invocation: &invocation{ctx: t.Context()}, Conn: remote.New(remote.Server{Options: o, Timeout: callTimeoutDefault})}
+			var progress, log strings.Builder
+			c := &session{invocation: &invocation{ctx: t.Context(), log: &log}, Conn: remote.New(remote.Server{Options: o, Timeout: callTimeoutDefault})}
 			defer c.Close()
-			var progress strings.Builder
 			d := &prefixDeletion{session: c, prefix: "p", progress: progressLine{&progress}}
-			if slices.Contains(x.steps, begin) {
+			if slices.Contains(x.steps, assert) {
 				d.holds = []lockrun.Hold{{Name: "l", Token: 5}}
 			}
 			stop := make(chan os.Signal, 1)
@@ -131,8 +140,12 @@ func TestPrefixDeletion(t *testing.T) {
 				t.Errorf("exit %d: %v; want %d, %q", exit.Code(err), err, x.code, x.says)
 			}
 			want := fmt.Sprintf("deleted 8 of %d keys\r\x1b[K", batchKeysMax+1)
-			if err == nil && !strings.HasSuffix(progress.String(), want) {
+			inBatches := slices.Contains(x.steps, noMulti) || name == "too large"
+			if err == nil && inBatches && !strings.HasSuffix(progress.String(), want) {
 				t.Errorf("the progress is %q, want %q at its end", &progress, want)
+			}
+			if err == nil && (d.deleted != 8 || strings.Contains(log.String(), "in parts") != inBatches) {
+				t.Errorf("deleted %d keys, and logged %q", d.deleted, &log)
 			}
 		}
 		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })

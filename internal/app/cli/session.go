@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"kahuna/client"
@@ -57,8 +59,44 @@ func (c *session) call(repeatable bool, args ...string) (reply client.Reply, err
 }
 
 // write is call for a session that has chosen its server.
-func (c *session) write(repeatable bool, args ...string) (reply client.Reply, err error) {
-	timeout := c.Timeout
+func (c *session) write(repeatable bool, args ...string) (client.Reply, error) {
+	return c.writeWith(c.Timeout, repeatable, func(ctx context.Context) (client.Reply, error) { return c.Client.Do(ctx, args...) })
+}
+
+// errNoMulti marks the refusal of MULTI itself, before any of its commands was sent.
+var errNoMulti = errors.New("this user may not run MULTI")
+
+// writeAtomically is write for the commands of a transaction, which get extra time and are not repeatable. It returns their replies.
+func (c *session) writeAtomically(commands [][]string, extra time.Duration) ([]client.Reply, error) {
+	if len(commands) == 1 {
+		reply, err := c.write(false, commands[0]...)
+		return []client.Reply{reply}, err
+	}
+	reply, err := c.writeWith(c.Timeout+extra, false, func(ctx context.Context) (client.Reply, error) {
+		_, err := c.Client.Do(ctx, "MULTI") // The commands must not follow a refused MULTI.
+		if remote.HasPrefix(err, "NOPERM") {
+			err = fmt.Errorf("%w: %w", errNoMulti, err)
+		}
+		if err != nil {
+			return client.Reply{}, err
+		}
+		replies, err := c.Send(ctx, append(slices.Clip(commands), []string{"EXEC"})...)
+		if err != nil {
+			return client.Reply{}, err
+		}
+		return replies[len(commands)], nil
+	})
+	for i := range reply.Parts {
+		err = cmp.Or(err, clientFailure(reply.Parts[i].Err()))
+	}
+	return reply.Parts, err
+}
+
+// exchange sends one or more commands, and returns the reply that decides.
+type exchange func(context.Context) (client.Reply, error)
+
+// writeWith is write for any exchange.
+func (c *session) writeWith(timeout time.Duration, repeatable bool, send exchange) (reply client.Reply, err error) {
 	policy := client.Policy{Repeatable: repeatable, Attempt: timeout}
 	if len(c.Options.Addrs) > 1 && !repeatable {
 		// The write can still find its node cut off. CLUSTERDOWN takes just over half of the default timeout, and Try
@@ -74,7 +112,7 @@ func (c *session) write(repeatable bool, args ...string) (reply client.Reply, er
 		deadline, _ := ctx.Deadline()
 		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(time.Since(began))) // HELLO does not count; see chooseServer.
 		defer cancel()
-		reply, err = c.Client.Do(ctx, args...)
+		reply, err = send(ctx)
 		if client.Uncertain(err) {
 			uncertain = err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/app/remote"
 )
 
 // A batch is one transaction, for which the other writes of its keys wait.
@@ -76,7 +77,7 @@ func (im *importer) importFirst(ctx context.Context, pending []*entry) (int, err
 	case err == nil:
 		im.budget.grow()
 		return len(batch), nil
-	case tooLarge(err) && (divisible || len(batch) > 1): // If one key is the cause, the division ends at that key.
+	case remote.TooLarge(err) && (divisible || len(batch) > 1): // If one key is the cause, the division ends at that key.
 		im.budget.shrink(sum(batch, entryCost))
 		return 0, nil
 	}

@@ -80,6 +80,7 @@ func (im *importer) compareExisting(ctx context.Context, at op.Timestamp, entrie
 			s.expireAt = max(replies[2*i+1].Int, 0)
 		}
 		if s == nil || s.written != e.compared {
+			e.busy = e.busy || im.inTransaction
 			if err := im.decideKey(ctx, e.entry, at, s); err != nil {
 				return e.explain(err)
 			}

@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"kahuna/internal/app/kvfile"
 	"kahuna/internal/op"
@@ -53,6 +54,8 @@ type entry struct {
 	outcome Outcome
 	// compared is the timestamp of the version that this comparison has read, or 0 if the key did not exist.
 	compared op.Timestamp
+	// busy is set if another client has written the key during the import.
+	busy bool
 	// drifted is set if the outcome writes, and that version differs from ImportOptions.Base.
 	drifted bool
 	// diff is the difference from that version, if ImportOptions.Diff is set.
@@ -152,6 +155,10 @@ func (r *elementReader) next() (_ kvfile.Element, more bool) {
 }
 
 func entryCost(e *entry) int { return e.cost }
+
+func filter(entries []*entry, keep func(*entry) bool) []*entry {
+	return slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return !keep(e) })
+}
 
 func sum[T any](items []T, size func(T) int) (total int) {
 	for _, item := range items {

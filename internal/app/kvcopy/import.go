@@ -200,12 +200,9 @@ func (im *importer) commitAll(ctx context.Context) error {
 		}
 		return im.finish(im.tree.entries...)
 	}
-	conflictsMax := optionalConflictsMax
-	switch {
-	case len(im.changes) <= batchKeysMax && im.cost <= batchCostMax:
+	conflictsMax := longConflictsMax
+	if len(im.changes) <= batchKeysMax && im.cost <= batchCostMax {
 		conflictsMax = 0
-	case im.mustBeAtomic():
-		conflictsMax = requiredConflictsMax
 	}
 	if err := im.importBatch(ctx, im.changes, conflictsMax); err != nil {
 		return err
@@ -213,9 +210,9 @@ func (im *importer) commitAll(ctx context.Context) error {
 	return im.finish(im.changes...)
 }
 
-// batchesMayHelp reports whether a transaction has failed for its size or by repeated conflicts.
+// batchesMayHelp reports whether a transaction has failed for its total size.
 func batchesMayHelp(err error) bool {
-	return remote.HasPrefix(err, "CONFLICT") || tooLarge(err) && !elementError.MatchString(err.Error())
+	return remote.TooLarge(err) && !elementError.MatchString(err.Error())
 }
 
 // finish counts entries whose outcomes are final.

@@ -106,43 +106,80 @@ func TestDifferencesShareATransaction(t *testing.T) {
 	imports(ImportOptions{costMax: 1000}, counts{Changed: 1500, Unchanged: 1}, 3)
 }
 
-func TestOnlyAnAtomicImportMakesAHugeTransaction(t *testing.T) {
-	replace, base := ImportOptions{Replace: "k"}, ImportOptions{Base: new(kvfile.File)}
+func TestWhatFitsIntoATransaction(t *testing.T) {
 	for _, x := range []struct {
-		o          ImportOptions
 		keys, cost int
 		fits       bool
-	}{
-		{ImportOptions{}, 3000, 1 << 20, true}, {ImportOptions{}, 2, 1<<20 + 1, false},
-		{replace, 100_000, 64 << 20, true}, {replace, 100_001, 1, false}, {replace, 2, 64<<20 + 1, false},
-		{base, 100_000, 64 << 20, true}, {base, 100_001, 1, false},
-	} {
-		x.o.costMax = transactionBytesDefault
-		im := importer{ImportOptions: x.o, differing: make([]kvfile.Position, x.keys), cost: x.cost}
+	}{{100_000, 64 << 20, true}, {100_001, 1, false}, {2, 64<<20 + 1, false}} {
+		im := importer{costMax: transactionBytesDefault, differing: make([]kvfile.Position, x.keys), cost: x.cost}
 		if err := im.checkFit(); x.fits != (err == nil) {
 			t.Errorf("%+v: got %v", x, err)
 		}
 	}
 }
 
-// A writer that outwaits every long transaction must not stop an import that batches can finish.
+func TestChangeBeyondABatchIsOneCommit(t *testing.T) {
+	f := start(t)
+	content := file(settings("k", 2, strings.Repeat("x", batchCostMax))...)
+	if n := f.commits(func() { f.imports(ImportOptions{}, content, counts{Created: 2}) }); n != 1 {
+		t.Errorf("got %d commits", n)
+	}
+}
+
+// A writer that outwaits every long transaction stops the import, which must not apply a part instead.
 func TestLongTransactionBesideABusyWriter(t *testing.T) {
 	longtest.SkipIfQuick(t)
 	f := start(t, "--transaction-writer-wait-ms", "1")
 	content, writes := file(settings("k", batchKeysMax+1, "new")...), 0
 	f.before = func(request string) bool {
-		if strings.Contains(request, "\nCOMMIT\r") && f.divided == nil {
+		if strings.Contains(request, "\nCOMMIT\r") {
 			writes++
 			f.do("SET k0000 %d", writes)
 		}
 		return false
 	}
-	if report, err := f.tryImport(ImportOptions{Replace: "k"}, content); !remote.HasPrefix(err, "CONFLICT") || report.MayHaveWritten || f.do("DBSIZE") != "1" {
-		t.Errorf("with Replace, got %+v, %v", report, err)
+	for _, o := range []ImportOptions{{}, {Replace: "k"}} {
+		if report, err := f.tryImport(o, content); !remote.HasPrefix(err, "CONFLICT") || report.MayHaveWritten || f.do("DBSIZE") != "1" {
+			t.Errorf("%+v: got %+v, %v", o, report, err)
+		}
 	}
-	f.imports(ImportOptions{}, content, counts{Created: batchKeysMax, Changed: 1})
-	if !remote.HasPrefix(f.divided, "CONFLICT") {
-		t.Errorf("the reason for batches is %v", f.divided)
+}
+
+// The writer of a busy key then waits only for the commit, and not for the writes of all other keys.
+func TestBusyKeyIsTakenLast(t *testing.T) {
+	f := start(t)
+	commits, lastWrites := 0, ""
+	f.before = func(request string) bool {
+		if strings.Contains(request, "\nSET\r") {
+			lastWrites = request
+		}
+		if strings.Contains(request, "\nCOMMIT\r") {
+			commits++
+		}
+		// The first attempt finds the key changed, and then conflicts.
+		if strings.Contains(request, []string{"\nBEGIN\r", "\nCOMMIT\r", "never"}[commits]) {
+			f.do("SET k0000 other")
+		}
+		return false
+	}
+	f.imports(ImportOptions{}, file(settings("k", 3, "new")...), counts{Created: 2, Changed: 1})
+	if commits != 2 || !strings.Contains(lastWrites, "k0000") || strings.Contains(lastWrites, "k0001") {
+		t.Errorf("the last of %d attempts ended with %q", commits, lastWrites)
+	}
+}
+
+// One listing compares the unchanged keys of a tree. It does not show the exact time at which a key expires.
+func TestListingComparesATree(t *testing.T) {
+	f := start(t)
+	expiring := `{"key":"k-expiring","value":"1","expires":"2090-01-02T03:04:05.678Z"}`
+	lines := append(settings("k", 50, "1"), expiring)
+	f.imports(ImportOptions{}, file(lines...), counts{Created: 51})
+	f.do("SET k0001 other")
+	f.do("EXPIRE k0002 3600")
+	f.do("KSET k0003 1 LEASE %s", f.do("LEASE GRANT 600000"))
+	want := counts{Unchanged: 48, Changed: 2, Leased: 1}
+	if n := f.count("KGET", func() { f.imports(ImportOptions{Replace: "k"}, file(lines...), want) }); n != 4 {
+		t.Errorf("the import read %d keys one by one, want 4", n)
 	}
 }
 
@@ -286,7 +323,7 @@ func TestImportAtTheLowestLimits(t *testing.T) {
 	// Nor does that user know what fits into a transaction.
 	f.do("FLUSHDB")
 	f.imports(ImportOptions{}, file(lines...), counts{Created: 600})
-	if !tooLarge(f.divided) {
+	if !remote.TooLarge(f.divided) {
 		t.Errorf("the reason for batches is %v", f.divided)
 	}
 }
@@ -301,7 +338,7 @@ func TestOnlyASizeDividesABatch(t *testing.T) {
 		command.StatusText[op.Collected]:               false,
 		"NOPERM no access to the key 'too large'":      false,
 	} {
-		if got := tooLarge(&client.ServerError{Text: text}); got != want {
+		if got := remote.TooLarge(&client.ServerError{Text: text}); got != want {
 			t.Errorf("%s: got %v", text, got)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kahuna/internal/app/remote"
 	"kahuna/internal/op"
 )
 
@@ -69,7 +70,7 @@ func (s *staging) flush(ctx context.Context, all bool) error {
 		batch := s.pending[:fitting(s.pending, groupCost, s.budget.cost)]
 		cost := sum(batch, groupCost)
 		err := s.add(ctx, slices.Concat(batch...))
-		if tooLarge(err) && len(batch) > 1 {
+		if remote.TooLarge(err) && len(batch) > 1 {
 			s.budget.shrink(cost)
 			continue
 		}

@@ -14,11 +14,8 @@ const (
 	valueBytesMax = 4 << 20
 )
 
-// The limits of a transaction: its writes, and the default of transaction-bytes-max.
-const (
-	transactionKeysMax      = 100_000
-	transactionBytesDefault = 64 << 20
-)
+// transactionBytesDefault is the default of transaction-bytes-max.
+const transactionBytesDefault = 64 << 20
 
 // transactionTimeoutMax is the longest TIMEOUT of BEGIN.
 const transactionTimeoutMax = 5 * time.Minute
@@ -29,13 +26,5 @@ func begin(c *remote.Conn, options ...string) []string {
 	return append(append([]string{"BEGIN"}, options...), "TIMEOUT", fmt.Sprint(timeout.Milliseconds()))
 }
 
-// sizeError matches the words by which docs/reference/errors.md identifies a refusal for a size.
-var sizeError = regexp.MustCompile(`too large|\(limit \d+ bytes\)`)
-
 // elementError matches the refusals for a size that concern one name or value.
 var elementError = regexp.MustCompile(`ERR (name|value|stream entry|argument is) too large`)
-
-// tooLarge reports whether the server has refused a request or its reply for its size, so that a smaller one may succeed.
-func tooLarge(err error) bool {
-	return remote.HasPrefix(err, "ERR") && sizeError.MatchString(err.Error())
-}

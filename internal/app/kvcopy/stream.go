@@ -29,7 +29,7 @@ func (s *stored) eachStreamRow(ctx context.Context, c *remote.Conn, each func(kv
 		for first, count := "-", pageElementsMax; first != "" && err == nil; {
 			var page client.Reply
 			page, err = s.readSnapshot(ctx, c, read(first, fmt.Sprint(count))...)
-			if tooLarge(err) && count > 1 {
+			if remote.TooLarge(err) && count > 1 {
 				count, err = count/2, nil
 				continue
 			}

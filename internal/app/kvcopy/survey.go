@@ -12,14 +12,11 @@ import (
 // survey compares all keys without a transaction, so it works for a user who may only read.
 func (im *importer) survey(ctx context.Context) error {
 	if im.Replace != "" {
-		im.tree = &tree{prefix: im.Replace, keys: map[string]*entry{}, busy: map[*entry]bool{}}
+		return im.surveyTree(ctx)
 	}
 	var batch []*entry
 	compared := 0
-	err := eachEntry(im.file, func(e *entry) error {
-		if im.tree != nil {
-			im.tree.add(e)
-		}
+	return eachEntry(im.file, func(e *entry) error {
 		batch = append(batch, e)
 		compared++
 		if len(batch) < batchKeysMax && compared < im.file.Keys && !e.large() {
@@ -30,18 +27,30 @@ func (im *importer) survey(ctx context.Context) error {
 		batch = nil
 		return im.surveyBatch(ctx, full)
 	})
-	if err != nil || im.tree == nil {
+}
+
+// surveyTree is survey for the keys of the file and the further keys under the prefix of Replace.
+func (im *importer) surveyTree(ctx context.Context) error {
+	t := &tree{prefix: im.Replace, keys: map[string]*entry{}}
+	err := eachEntry(im.file, func(e *entry) error {
+		t.add(e)
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	im.tree.own = im.tree.ownPrefix()
-	known := len(im.tree.entries)
-	if _, err := im.tree.refresh(ctx, im.conn.Read); err != nil {
+	t.own = t.ownPrefix()
+	im.tree = t
+	if err := im.matchListing(ctx); err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(im.tree.entries[known:], batchKeysMax) {
+	compared := 0
+	for batch := range slices.Chunk(t.entries, batchKeysMax) {
 		if err := im.surveyBatch(ctx, batch); err != nil {
 			return err
 		}
+		compared += len(batch)
+		im.Progress("compared", compared, len(t.entries))
 	}
 	return nil
 }
@@ -51,10 +60,11 @@ func (im *importer) surveyBatch(ctx context.Context, batch []*entry) error {
 	if err != nil {
 		return err
 	}
-	if err := im.compare(ctx, op.Timestamp(replies[0].Int), batch); err != nil {
+	unmatched := filter(batch, func(e *entry) bool { return e.compared == 0 })
+	if err := im.compare(ctx, op.Timestamp(replies[0].Int), unmatched); err != nil {
 		return err
 	}
-	writing := slices.DeleteFunc(slices.Clone(batch), func(e *entry) bool { return !e.outcome.writes() })
+	writing := filter(batch, func(e *entry) bool { return e.outcome.writes() })
 	if err := im.checkPermission(ctx, writing); err != nil {
 		return err
 	}
@@ -75,17 +85,11 @@ func (im *importer) surveyBatch(ctx context.Context, batch []*entry) error {
 	return nil
 }
 
-// checkFit returns an error if the differences cannot fit into a transaction. One that batches can replace may cost no
-// more than a batch. Other clients wait for its keys during the commit, and for 2 s per MiB if its node fails.
+// checkFit returns an error if the differences cannot fit into a transaction.
 func (im *importer) checkFit() error {
-	var limit string
-	switch {
-	case im.cost > batchCostMax && !im.mustBeAtomic():
-		limit = fmt.Sprintf("%d bytes without --replace or --base", batchCostMax)
-	case im.cost > im.costMax || len(im.differing) > transactionKeysMax:
-		limit = fmt.Sprintf("%d keys and %d bytes (transaction-bytes-max)", transactionKeysMax, im.costMax)
-	default:
+	if im.cost <= im.costMax && len(im.differing) <= op.TxnNamesMax {
 		return nil
 	}
-	return fmt.Errorf("the change has %s and about %d bytes, and a transaction holds %s", text.Count(len(im.differing), "key"), im.cost, limit)
+	return fmt.Errorf("the change has %s and about %d bytes, and a transaction holds %d keys and %d bytes (transaction-bytes-max)",
+		text.Count(len(im.differing), "key"), im.cost, op.TxnNamesMax, im.costMax)
 }

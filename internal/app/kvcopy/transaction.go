@@ -11,12 +11,9 @@ import (
 	"kahuna/internal/op"
 )
 
-// A writer waits only for transaction-writer-wait-ms, so it can make every attempt of a long transaction conflict.
-// These are the numbers of conflicts that end a transaction which batches can replace, and one which they cannot.
-const (
-	optionalConflictsMax = 3
-	requiredConflictsMax = 20
-)
+// longConflictsMax is the number of conflicts that ends a transaction which is larger than a batch. A writer waits only for
+// transaction-writer-wait-ms, so it can make every attempt of a long transaction conflict.
+const longConflictsMax = 20
 
 // fetchBytesMax bounds the names of a command, so that it fits the lowest request-bytes-max.
 const fetchBytesMax = 32 << 10
@@ -46,7 +43,7 @@ func (im *importer) transact(ctx context.Context, t transaction) error {
 			}
 			conflicts++
 			if conflicts == t.conflictsMax {
-				return fmt.Errorf("other clients keep writing the keys: %w", err)
+				return err
 			}
 			mode = "PESSIMISTIC" // An optimistic transaction would keep conflicting with a busy writer.
 			// A failed COMMIT has ended the transaction, so the reply may be an error.
@@ -57,6 +54,10 @@ func (im *importer) transact(ctx context.Context, t transaction) error {
 	})
 	if err == nil {
 		im.report.InDoubt = false
+	}
+	gaveUp := remote.HasPrefix(err, "CONFLICT") || client.Unchanged(err) || client.Uncertain(err)
+	if gaveUp && conflicts > 1 {
+		return fmt.Errorf("other clients keep writing the keys, and have caused %d conflicts; import the busy keys separately: %w", conflicts, err)
 	}
 	return err
 }
@@ -98,18 +99,31 @@ func noteDoubt(entries []*entry) {
 	}
 }
 
-// importBatch compares and writes entries in one transaction.
+// importBatch compares and writes entries in one transaction. It takes the busy ones last, so that their writers have to
+// wait only for the commit.
 func (im *importer) importBatch(ctx context.Context, batch []*entry, conflictsMax int) error {
 	plan := func(ctx context.Context, at op.Timestamp) (bool, error) {
-		if err := im.fetch(ctx, batch); err != nil {
+		last := func(e *entry) bool { return e.busy && im.Base == nil } // A DriftError lists all keys.
+		quiet, busy := filter(batch, func(e *entry) bool { return !last(e) }), filter(batch, last)
+		wrote, err := im.update(ctx, at, quiet)
+		if err != nil {
 			return false, err
 		}
-		if err := im.compare(ctx, at, batch); err != nil {
-			return false, err
-		}
-		return im.write(ctx, batch)
+		wroteBusy, err := im.update(ctx, at, busy)
+		return wrote || wroteBusy, err
 	}
 	return im.transact(ctx, transaction{plan, func() { noteDoubt(batch) }, conflictsMax})
+}
+
+// update compares and writes entries in a transaction that has begun at a timestamp.
+func (im *importer) update(ctx context.Context, at op.Timestamp, entries []*entry) (wrote bool, err error) {
+	if err := im.fetch(ctx, entries); err != nil {
+		return false, err
+	}
+	if err := im.compare(ctx, at, entries); err != nil {
+		return false, err
+	}
+	return im.write(ctx, entries)
 }
 
 // fetch reads keys in a transaction, which fetches those of one command together and keeps them for its later commands.

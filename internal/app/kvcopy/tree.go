@@ -23,8 +23,6 @@ type tree struct {
 	entries []*entry
 	// keys has the entries other than sequences.
 	keys map[string]*entry
-	// busy has the entries whose keys other clients have written during the import.
-	busy map[*entry]bool
 }
 
 func (t *tree) add(e *entry) {
@@ -55,36 +53,73 @@ func (t *tree) ownPrefix() string {
 	return own
 }
 
-// refresh lists the prefix, and adds an entry for each further key. It returns the entries whose comparison is outdated.
-func (t *tree) refresh(ctx context.Context, send func(context.Context, ...[]string) ([]client.Reply, error)) (outdated []*entry, err error) {
-	listed := make(map[*entry]op.Timestamp, len(t.keys))
-	list := []string{"KPREFIX", t.prefix, "KEYSONLY", "META", "LIMIT", fmt.Sprint(pageKeys)}
+// sender sends commands, as remote.Conn.Send does.
+type sender func(context.Context, ...[]string) ([]client.Reply, error)
+
+// list lists the prefix with the options of KPREFIX META, and adds an entry for each further key. It calls each with the
+// entry and the reply of every key.
+func (t *tree) list(ctx context.Context, send sender, options []string, each func(*entry, *client.Reply) error) error {
+	call := append([]string{"KPREFIX", t.prefix, "META", "LIMIT", fmt.Sprint(pageKeys)}, options...)
 	for after, more := []string(nil), true; more; {
-		replies, err := send(ctx, slices.Concat(list, after))
+		replies, err := send(ctx, slices.Concat(call, after))
 		if err != nil {
-			return nil, fmt.Errorf("cannot list the prefix %.200q: %w", t.prefix, err)
+			return fmt.Errorf("cannot list the prefix %.200q: %w", t.prefix, err)
 		}
 		page := replies[0].Parts
 		if len(page) != 2 {
-			return nil, remote.Malformed("KPREFIX")
+			return remote.Malformed("KPREFIX")
 		}
 		for i := range page[1].Parts {
-			key, written := page[1].Parts[i].Field("key"), page[1].Parts[i].Field("timestamp")
-			if key == nil || written == nil {
-				return nil, remote.Malformed("KPREFIX")
+			reply := &page[1].Parts[i]
+			key := reply.Field("key")
+			if key == nil || reply.Field("timestamp") == nil {
+				return remote.Malformed("KPREFIX")
 			}
 			if t.keys[key.Text] == nil {
 				t.add(&entry{Key: key.Text, cost: keyCost + len(key.Text)})
 			}
-			listed[t.keys[key.Text]] = op.Timestamp(written.Int)
+			if err := each(t.keys[key.Text], reply); err != nil {
+				return err
+			}
 		}
 		after, more = []string{"AFTER", page[0].Text}, !page[0].Nil()
 	}
-	return t.filter(func(e *entry) bool { return e.Type != kvfile.Sequence && e.compared != listed[e] }), nil
+	return nil
 }
 
-func (t *tree) filter(keep func(*entry) bool) []*entry {
-	return slices.DeleteFunc(slices.Clone(t.entries), func(e *entry) bool { return !keep(e) })
+// refresh lists the names under the prefix, and returns the entries whose comparison is outdated.
+func (t *tree) refresh(ctx context.Context, send sender) (outdated []*entry, err error) {
+	listed := make(map[*entry]op.Timestamp, len(t.keys))
+	err = t.list(ctx, send, []string{"KEYSONLY"}, func(e *entry, reply *client.Reply) error {
+		listed[e] = op.Timestamp(reply.Field("timestamp").Int)
+		return nil
+	})
+	return filter(t.entries, func(e *entry) bool { return e.Type != kvfile.Sequence && e.compared != listed[e] }), err
+}
+
+// matchListing lists the prefix with its values, and marks the keys that equal the file as compared. That saves several
+// commands for each of them. It leaves out expiring keys, whose time the listing does not state exactly.
+func (im *importer) matchListing(ctx context.Context) error {
+	err := im.tree.list(ctx, im.conn.Read, nil, func(e *entry, reply *client.Reply) error {
+		s, err := parseStored(e.Key, 0, reply)
+		if err != nil {
+			return err
+		}
+		expires := reply.Field("ttl-ms").Int >= 0
+		whole := s.value != nil && s.kind != kvfile.Stream
+		if expires || s.leased || !whole {
+			return nil
+		}
+		equal, err := im.equal(ctx, e, s)
+		if equal {
+			e.compared = s.written
+		}
+		return err
+	})
+	if remote.TooLarge(err) {
+		_, err = im.tree.refresh(ctx, im.conn.Read)
+	}
+	return err
 }
 
 // replaceTree makes the prefix equal to the file in one transaction.
@@ -92,10 +127,10 @@ func (im *importer) replaceTree(ctx context.Context) error {
 	t := im.tree
 	return im.transact(ctx, transaction{
 		inDoubt:      func() { noteDoubt(t.entries) },
-		conflictsMax: requiredConflictsMax,
+		conflictsMax: longConflictsMax,
 		plan: func(ctx context.Context, at op.Timestamp) (bool, error) {
 			// After a conflict, this locks the busy keys before the listing reads them.
-			if err := im.fetch(ctx, t.filter(func(e *entry) bool { return t.busy[e] })); err != nil {
+			if err := im.fetch(ctx, filter(t.entries, func(e *entry) bool { return e.busy })); err != nil {
 				return false, err
 			}
 			outdated, err := t.refresh(ctx, im.conn.Send)
@@ -103,11 +138,11 @@ func (im *importer) replaceTree(ctx context.Context) error {
 				return false, err
 			}
 			for _, e := range outdated {
-				t.busy[e] = true
+				e.busy = true
 			}
 			writes := func(e *entry) bool { return e.outcome.writes() }
-			outdated = append(outdated, t.filter(func(e *entry) bool { return e.Type == kvfile.Sequence && writes(e) })...)
-			if err := im.fetch(ctx, t.filter(func(e *entry) bool { return writes(e) || t.busy[e] })); err != nil {
+			outdated = append(outdated, filter(t.entries, func(e *entry) bool { return e.Type == kvfile.Sequence && writes(e) })...)
+			if err := im.fetch(ctx, filter(t.entries, func(e *entry) bool { return writes(e) || e.busy })); err != nil {
 				return false, err
 			}
 			if err := im.compare(ctx, at, outdated); err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"time"
 
@@ -136,4 +137,12 @@ func Malformed(command string) error { return fmt.Errorf("malformed reply to %s"
 func HasPrefix(err error, prefixes ...string) bool {
 	reply, replied := errors.AsType[*client.ServerError](err)
 	return replied && slices.Contains(prefixes, reply.Prefix())
+}
+
+// sizeError matches the words by which docs/reference/errors.md identifies a refusal for a size.
+var sizeError = regexp.MustCompile(`too large|\(limit \d+ bytes\)`)
+
+// TooLarge reports whether the server has refused a request or its reply for its size, so that a smaller one may succeed.
+func TooLarge(err error) bool {
+	return HasPrefix(err, "ERR") && sizeError.MatchString(err.Error())
 }
