@@ -125,7 +125,7 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.IntVar(&o.scaleNodes, "scale-nodes", 9, "size of the large cluster in the part scale: 6 or 9")
 	fs.DurationVar(&o.grow, "grow", 7*time.Minute, "longest time for which the part scale lets a cluster with default settings split under load; 0 omits that cluster")
 	fs.DurationVar(&o.rest, "rest", 90*time.Second, "time without load in which the large clusters of the part scale spread their replicas")
-	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the part delay")
+	fs.StringVar(&raw.roundTrips, "round-trips", "20ms", "comma-separated round-trip times between the nodes in the parts delay and calls")
 	fs.IntVar(&o.manyKeys, "many-keys", 1_000_000, "number of keys of the large store in the part stores")
 	fs.IntVar(&o.largeKeys, "large-keys", 1_000_000, "number of keys in the part sustained")
 	fs.IntVar(&o.size, "size", 10_000, "usual number of keys in the part growth; the other sizes of its jobs are proportional")

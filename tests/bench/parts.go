@@ -32,7 +32,7 @@ type group struct {
 }
 
 // defaultParts run unless --parts names others. They need no privileges and no raised limits.
-var defaultParts = []string{report.Recipes, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
+var defaultParts = []string{report.Recipes, report.Calls, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
 
 var allParts = append(slices.Clone(defaultParts), report.Cloud, report.Fleet, report.Growth)
 
@@ -51,7 +51,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
+	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.callsStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
 		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages(), o.fleetStages(), o.growthStages())
 	for _, s := range all {
 		for i := range s.groups {
@@ -82,6 +82,17 @@ func (o *options) recipesStages() []stage {
 		{report.Recipes, smallSetup(3, 1), o.included(system.Kahuna, system.Baseline, system.ZooKeeper, system.Etcd), workloads},
 		{report.Recipes, smallSetup(3, 6), o.included(system.Kahuna, system.Baseline), workloads},
 	}}}
+}
+
+// callsStages compares the transactions and elections of the Go clients, without a delay between the nodes and with each.
+func (o *options) callsStages() (stages []stage) {
+	for _, roundTrip := range append([]time.Duration{0}, o.roundTrips...) {
+		setup := smallSetup(3, 1)
+		setup.RoundTrip = roundTrip
+		g := group{report.Calls, setup, o.included(system.Kahuna, system.Baseline, system.ZooKeeper, system.Etcd), o.matching(workload.Calls(o.clients))}
+		stages = append(stages, stage{rounds: 3, measure: 2 * time.Second, groups: []group{g}})
+	}
+	return stages
 }
 
 // compareStages compares the systems at each cluster size.

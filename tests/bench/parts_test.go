@@ -45,6 +45,9 @@ func TestStages(t *testing.T) {
 		"--parts recipes --workloads ^mutex$|watch-1": {
 			"3x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] mutex/50 watch-1/1" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] mutex/50 watch-1/1"},
+		"--parts calls --round-trips 5ms --workloads txn$|election": {
+			"3x2s; 3 nodes, 1 partition, 10,000 keys: [kahuna zookeeper etcd] call-txn/50 call-fenced-txn/50 call-election/6",
+			"3x2s; 3 nodes, 1 partition, 10,000 keys, 5 ms round trip: [kahuna zookeeper etcd] call-txn/50 call-fenced-txn/50 call-election/6"},
 		"--parts partitions --workloads hot": {
 			"2x1s; 3 nodes, 1 partition, 10,000 keys: [kahuna] hot-multi/50 hot-script/50" +
 				"; 3 nodes, 6 partitions, 10,000 keys: [kahuna] hot-multi/50 hot-script/50"},
@@ -82,8 +85,8 @@ func TestStages(t *testing.T) {
 			t.Errorf("%s:\ngot  %q\nwant %q", flags, got, want)
 		}
 	}
-	if got := describeStages(t, "--baseline old"); len(got) != 19 {
-		t.Errorf("the default parts have %d stages, want 19: %q", len(got), got)
+	if got := describeStages(t, "--baseline old"); len(got) != 21 {
+		t.Errorf("the default parts have %d stages, want 21: %q", len(got), got)
 	}
 }
 

@@ -129,7 +129,7 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	if t.group.part == report.Fleet || t.group.part == report.Growth {
 		return nil
 	}
-	if t.group.part == report.Recipes {
+	if t.group.part == report.Recipes || t.group.part == report.Calls {
 		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)
 		return err
 	}

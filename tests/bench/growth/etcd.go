@@ -155,12 +155,13 @@ func etcdLock(e *Env) int {
 	return etcdDeletePrefix(key)(e)
 }
 
+// etcdLeaseInfo asks for the keys, because etcd cannot count them without listing them.
 func etcdLeaseInfo(e *Env) int {
-	r, err := e.etcd.TimeToLive(e.ctx, clientv3.LeaseID(e.number("lease")))
-	if !e.ok(err) || r.TTL <= 0 {
+	r, err := e.etcd.TimeToLive(e.ctx, clientv3.LeaseID(e.number("lease")), clientv3.WithAttachedKeys())
+	if !e.ok(err) {
 		return 0
 	}
-	return leased(e.Size) // etcd does not count the keys of a lease.
+	return len(r.Keys)
 }
 
 func etcdRevoke(e *Env) int {

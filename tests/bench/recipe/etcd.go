@@ -92,6 +92,29 @@ func (s *etcd) Delete(key string) error {
 	return err
 }
 
+// Transact uses the STM with its default isolation. The key of a mutex exists for as long as its hold.
+func (s *etcd) Transact(key string, fence Hold, update func(string) (string, error)) error {
+	read := []string{key}
+	h, fenced := fence.(etcdHold)
+	if fenced {
+		read = append(read, h.m.Key())
+	}
+	_, err := concurrency.NewSTM(s.Client, func(stm concurrency.STM) error {
+		value, err := update(stm.Get(read...))
+		if fenced && stm.Rev(h.m.Key()) == 0 {
+			return errRefused
+		}
+		stm.Put(key, value)
+		return err
+	}, concurrency.WithAbortContext(s.ctx))
+	return err
+}
+
+func (s *etcd) Campaign(election, value string) (func() error, error) {
+	e := concurrency.NewElection(s.session, election)
+	return func() error { return e.Resign(s.ctx) }, e.Campaign(s.ctx, value)
+}
+
 func (s *etcd) Watch(key string) (func() (string, error), error) {
 	responses := s.Client.Watch(s.ctx, key, clientv3.WithCreatedNotify())
 	if created := <-responses; !created.Created {

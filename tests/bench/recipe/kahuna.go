@@ -1,10 +1,12 @@
 package recipe
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"time"
 
+	library "kahuna/client"
 	"kahuna/tests/framework/wire"
 )
 
@@ -21,22 +23,25 @@ var sessionMilli = fmt.Sprint(sessionTTL.Milliseconds())
 type kahuna struct {
 	conn         *wire.Conn
 	owner, lease string
+	// pool serves the Caller. It knows only the node of conn, and connects at its first use.
+	pool *library.Pool
 }
 
 // Kahuna returns a Connect that spreads the clients over the given nodes.
 func Kahuna(addrs []string) Connect {
 	return func(n int, leased bool) (Session, error) {
-		conn, err := wire.Dial(addrs[n%len(addrs)], callTimeout)
+		addr := addrs[n%len(addrs)]
+		conn, err := wire.Dial(addr, callTimeout)
 		if err != nil {
 			return nil, err
 		}
-		s := &kahuna{conn: conn, owner: fmt.Sprint("client.", n)}
+		s := &kahuna{conn: conn, owner: fmt.Sprint("client.", n), pool: library.NewPool(library.Options{Addrs: []string{addr}})}
 		if !leased {
 			return s, nil
 		}
 		lease, err := s.do("LEASE", "GRANT", sessionMilli)
 		if err != nil {
-			conn.Close()
+			s.Close()
 			return nil, err
 		}
 		s.lease = strconv.FormatInt(lease.Int, 10)
@@ -69,22 +74,23 @@ func (s *kahuna) Lock(name string, onSession bool) (Hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	return kahunaHold{s, name, strconv.FormatInt(token.Int, 10), asHolder}, nil
+	return kahunaHold{s, name, token.Int, asHolder}, nil
 }
 
 type kahunaHold struct {
-	s           *kahuna
-	name, token string
+	s     *kahuna
+	name  string
+	token int64
 	// asHolder has the options of a hold on the lease. It is nil for other holds.
 	asHolder []string
 }
 
 func (h kahunaHold) Put(key, value string) error {
-	return h.s.run("KSET", key, value, "IFHELD", h.name, h.token)
+	return h.s.run("KSET", key, value, "IFHELD", h.name, fmt.Sprint(h.token))
 }
 
 func (h kahunaHold) Unlock() error {
-	return h.s.run(append([]string{"UNLOCK", h.name, h.s.owner, "TOKEN", h.token}, h.asHolder...)...)
+	return h.s.run(append([]string{"UNLOCK", h.name, h.s.owner, "TOKEN", fmt.Sprint(h.token)}, h.asHolder...)...)
 }
 
 func (s *kahuna) Get(key string) (string, int64, error) {
@@ -98,7 +104,37 @@ func (s *kahuna) Get(key string) (string, int64, error) {
 func (s *kahuna) Create(key, value string) error { return s.Put(key, value) }
 func (s *kahuna) Put(key, value string) error    { return s.run("KSET", key, value) }
 func (s *kahuna) Delete(key string) error        { return s.run("KDEL", key) }
-func (s *kahuna) Close() error                   { return s.conn.Close() }
+
+func (s *kahuna) Close() error {
+	s.pool.Close()
+	return s.conn.Close()
+}
+
+func (s *kahuna) Transact(key string, fence Hold, update func(string) (string, error)) error {
+	ctx := context.Background()
+	return s.pool.Txn(ctx, func(tx *library.Tx) error {
+		if h, fenced := fence.(kahunaHold); fenced {
+			if err := tx.AssertHeld(ctx, h.name, h.token); err != nil {
+				return err
+			}
+		}
+		old, err := tx.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+		value, err := update(old.Value)
+		if err == nil {
+			_, err = tx.Set(ctx, key, value)
+		}
+		return err
+	})
+}
+
+func (s *kahuna) Campaign(election, value string) (func() error, error) {
+	ctx := context.Background()
+	leadership, err := s.pool.Election(election, sessionTTL).Campaign(ctx, value)
+	return func() error { return leadership.Resign(ctx) }, err
+}
 
 func (s *kahuna) CompareAndSet(key, value string, version int64) error {
 	return s.run("KSET", key, value, "IFREV", strconv.FormatInt(version, 10))

@@ -13,6 +13,7 @@ import (
 
 // Session is one client's connection and session. Only Close is safe for concurrent use.
 type Session interface {
+	Caller
 	// Lock waits for a lock. With onSession the hold lasts as long as the session. Otherwise a system
 	// may give it a time limit of its own.
 	Lock(name string, onSession bool) (Hold, error)
@@ -52,11 +53,13 @@ type Recipe struct {
 	ID, Title string
 	// Watch reports that the recipe has a single worker, and that its latencies are those of the watchers.
 	Watch bool
+	// Clients, unless it is 0, fixes the number of clients.
+	Clients int
 	// Worker returns the worker of client n.
 	Worker func(connect Connect, n int) (load.Worker, error)
 }
 
-// All lists the recipes.
+// All lists the recipes that use plain commands.
 var All = []Recipe{
 	locking("mutex", "One lock for all clients", true, func(c *client) error {
 		return c.locked(false, func(Hold) error { return nil })
@@ -102,6 +105,7 @@ type client struct {
 	lock, key string
 	written   int // the counter's value after this client's last increment
 	operation func(*client) error
+	fence     Hold // nil unless the recipe keeps one hold for all its operations
 }
 
 // locking returns a recipe whose clients have one lock and one key, either each or together. The names have
@@ -141,16 +145,21 @@ func (c *client) locked(onSession bool, work func(Hold) error) error {
 	return errors.Join(work(h), h.Unlock())
 }
 
-// readCounter returns the next value of the counter. It fails if an increment of this client was lost.
+// readCounter returns the next value of the counter.
 func (c *client) readCounter() (next string, version int64, err error) {
 	text, version, err := c.Get(c.key)
 	if err != nil {
 		return "", 0, err
 	}
+	c.written, err = c.successor(text)
+	return strconv.Itoa(c.written), version, err
+}
+
+// successor returns the value after one that was read from the counter. It fails if an increment of this client was lost.
+func (c *client) successor(text string) (int, error) {
 	value, err := strconv.Atoi(text)
 	if err != nil || value < c.written {
-		return "", 0, fmt.Errorf("%s is %q after this client wrote %d", c.key, text, c.written)
+		return 0, fmt.Errorf("%s is %q after this client wrote %d", c.key, text, c.written)
 	}
-	c.written = value + 1
-	return strconv.Itoa(c.written), version, nil
+	return value + 1, nil
 }

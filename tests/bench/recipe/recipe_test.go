@@ -2,6 +2,7 @@ package recipe
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -54,6 +55,14 @@ func (s memorySession) Put(key, value string) error {
 	return nil
 }
 
+func (s memorySession) Campaign(string, string) (func() error, error) { return s.Unlock, nil }
+
+func (s memorySession) Transact(key string, _ Hold, update func(string) (string, error)) error {
+	value, _, _ := s.Get(key)
+	value, err := update(value)
+	return errors.Join(err, s.Put(key, value))
+}
+
 const deliveryTime = 3 * time.Millisecond
 
 func (s memorySession) Watch(key string) (func() (string, error), error) {
@@ -83,7 +92,7 @@ func runOnMemory(t *testing.T, r Recipe, written func(string) string) (result lo
 }
 
 func TestRecipesOnACorrectSystem(t *testing.T) {
-	for _, r := range All {
+	for _, r := range slices.Concat(All, Calls) {
 		got := runOnMemory(t, r, func(value string) string { return value })
 		if got.Right == 0 || got.Broken != nil {
 			t.Errorf("%s: %d operations, error %v", r.ID, got.Right, got.Broken)
@@ -95,8 +104,8 @@ func TestRecipesOnACorrectSystem(t *testing.T) {
 }
 
 func TestRecipesThatReadNoticeLostWrites(t *testing.T) {
-	for _, r := range All {
-		if r.Watch || strings.Contains(strings.ToLower(r.Title), "a read") {
+	for _, r := range slices.Concat(All, Calls) {
+		if r.Watch || strings.HasSuffix(r.ID, "txn") || strings.Contains(strings.ToLower(r.Title), "a read") {
 			if got := runOnMemory(t, r, func(string) string { return "0" }); got.Broken == nil {
 				t.Errorf("%s accepts a system that loses all writes", r.ID)
 			}

@@ -70,6 +70,23 @@ func (s zooKeeper) PutEphemeral(key, value string) error {
 	return err
 }
 
+// Transact needs no condition for a fence, because its write fails once the session has ended.
+func (s zooKeeper) Transact(key string, _ Hold, update func(string) (string, error)) error {
+	value, version, err := s.Get(key)
+	if err == nil {
+		value, err = update(value)
+	}
+	if err != nil {
+		return err
+	}
+	return s.CompareAndSet(key, value, version)
+}
+
+func (s zooKeeper) Campaign(election, value string) (func() error, error) {
+	l := zk.NewLock(s.conn, "/"+election, openACL)
+	return l.Unlock, l.LockWithData([]byte(value))
+}
+
 // Watch reads the value after each event, which does not carry it.
 func (s zooKeeper) Watch(key string) (func() (string, error), error) {
 	_, _, events, err := s.conn.GetW("/" + key)

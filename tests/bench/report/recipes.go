@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"kahuna/tests/bench/recipe"
@@ -53,6 +54,28 @@ func writeRecipeTable(b *strings.Builder, reports []*Report, watch bool) {
 		row(b, append(line, strings.Join(ratios, "; "))...)
 	}
 	b.WriteByte('\n')
+}
+
+// writeCalls writes a table for each distance between the nodes.
+func writeCalls(b *strings.Builder, reports []*Report) {
+	systems := append([]string{system.Kahuna, system.Baseline}, peers...)
+	for _, r := range reports {
+		present := slices.DeleteFunc(slices.Clone(systems), func(name string) bool { return r.System(name) == nil })
+		header := []string{"Call"}
+		for _, name := range present {
+			header = append(header, ProgramTitle(name))
+		}
+		fmt.Fprintf(b, "%s:\n\n", r.Setup)
+		writeHeader(b, 1, header...)
+		for _, one := range recipe.Calls {
+			line := []string{one.Title}
+			for _, name := range present {
+				line = append(line, r.Cell(name, one.ID).rateAndCPU())
+			}
+			row(b, line...)
+		}
+		b.WriteByte('\n')
+	}
 }
 
 // bestPeer returns the highest rate or the lowest latency of the peers, or 0 if none has run.

@@ -12,6 +12,7 @@ import (
 // The parts of a run, as named in --parts.
 const (
 	Recipes     = "recipes"
+	Calls       = "calls"
 	Compare     = "compare"
 	Partitions  = "partitions"
 	Scale       = "scale"

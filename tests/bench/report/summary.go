@@ -15,6 +15,7 @@ var sections = []struct {
 	write       func(*strings.Builder, []*Report)
 }{
 	{Recipes, "Recipes", writeRecipes},
+	{Calls, "Calls of the Go clients", writeCalls},
 	{Compare, "One and three nodes", writeRows},
 	{Stores, "Larger values and stores", writeStores},
 	{Pessimistic, "Pessimistic transactions", writePessimistic},

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,10 +11,15 @@ import (
 	"kahuna/tests/bench/system"
 )
 
-// Recipes returns the workloads of package recipe.
-func Recipes(clients int) (all []Workload) {
-	for _, r := range recipe.All {
-		w := Workload{ID: r.ID, Kind: Recipe, Clients: clients, Pipeline: 1}
+// Recipes returns the workloads of recipe.All.
+func Recipes(clients int) []Workload { return ofRecipes(recipe.All, clients) }
+
+// Calls returns the workloads of recipe.Calls.
+func Calls(clients int) []Workload { return ofRecipes(recipe.Calls, clients) }
+
+func ofRecipes(recipes []recipe.Recipe, clients int) (all []Workload) {
+	for _, r := range recipes {
+		w := Workload{ID: r.ID, Kind: Recipe, Clients: cmp.Or(r.Clients, clients), Pipeline: 1}
 		if r.Watch {
 			w.Clients = 1
 		}
@@ -24,7 +30,8 @@ func Recipes(clients int) (all []Workload) {
 
 // recipe returns the recipe of a workload whose kind is Recipe.
 func (w Workload) recipe() recipe.Recipe {
-	return recipe.All[slices.IndexFunc(recipe.All, func(r recipe.Recipe) bool { return r.ID == w.ID })]
+	all := slices.Concat(recipe.All, recipe.Calls)
+	return all[slices.IndexFunc(all, func(r recipe.Recipe) bool { return r.ID == w.ID })]
 }
 
 // Paced reports whether the workload limits its own rate, so that only its latency shows a system's speed.

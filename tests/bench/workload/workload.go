@@ -113,7 +113,7 @@ func All(clients int) []Workload {
 
 // IDs returns the IDs of all workloads.
 func IDs() (ids []string) {
-	for _, w := range slices.Concat(All(1), Recipes(1), Contentions()) {
+	for _, w := range slices.Concat(All(1), Recipes(1), Calls(1), Contentions()) {
 		ids = append(ids, w.ID)
 	}
 	return append(ids, IDDiskOne, IDDiskThree, IDLogOne, IDLogThree, IDZones)
