@@ -2,6 +2,7 @@ package recipe
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 
 	"kahuna/tests/bench/load"
@@ -24,16 +25,9 @@ var Calls = []Recipe{
 	locking("call-txn", "A transaction that reads and writes a key", false, func(c *client) error {
 		return c.increment(nil)
 	}),
-	locking("call-fenced-txn", "The same under a fence", false, func(c *client) (err error) {
-		if c.fence == nil {
-			// The hold of an earlier round lasts until its session expires, so each worker has a new name.
-			c.fence, err = c.Lock(c.lock+rand.Text(), false)
-		}
-		if err != nil {
-			return err
-		}
+	fenced(locking("call-fenced-txn", "The same under a fence", false, func(c *client) error {
 		return c.increment(c.fence)
-	}),
+	})),
 	{ID: "call-election", Title: "An election's hand-over", Clients: candidates, Worker: func(connect Connect, n int) (load.Worker, error) {
 		s, err := connect(n, true)
 		return &client{Session: s, operation: func(c *client) error {
@@ -44,6 +38,24 @@ var Calls = []Recipe{
 			return resign()
 		}}, err
 	}},
+}
+
+// fenced makes each client of a locking recipe acquire its fence before the measurement.
+func fenced(r Recipe) Recipe {
+	start := r.Worker
+	r.Worker = func(connect Connect, n int) (load.Worker, error) {
+		w, err := start(connect, n)
+		if err != nil {
+			return nil, err
+		}
+		c := w.(*client)
+		// The hold of an earlier round lasts until its session expires, so each worker has a new name.
+		if c.fence, err = c.Lock(c.lock+rand.Text(), false); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+		return c, nil
+	}
+	return r
 }
 
 // increment increments the client's counter in a transaction.
