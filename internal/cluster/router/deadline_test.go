@@ -83,6 +83,31 @@ func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
 	}
 }
 
+// With these delays, the deadline falls into each of the calls of a round.
+func TestBlockedOperationReportsAnOutageOnlyIfThereIsOne(t *testing.T) {
+	for delay := time.Millisecond; delay < 200*time.Millisecond; delay += 13 * time.Millisecond {
+		for lostAfter, want := range map[time.Duration]error{time.Second: ErrClusterDown, time.Hour: ErrTryAgain} {
+			runScripted(t, oneRange, func(s *scripted) {
+				began := time.Now()
+				s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+					time.Sleep(delay)
+					if time.Since(began) > lostAfter {
+						return rpc.Raw{codeNotLeader}, nil
+					}
+					if m.ops[0].Kind() == op.KindTxnRead {
+						return allAre(m, op.Result{Found: true, Txn: &running})
+					}
+					return allAre(m, blockedByTxn(1))
+				})
+				if err := s.Do(s.ctx, []op.Op{&op.Get{Key: []byte(lowKey)}})[0].Err; !errors.Is(err, want) {
+					t.Errorf("with a delay of %v and a leader for %v, the read ended with %v", delay, lostAfter, err)
+				}
+				time.Sleep(time.Minute)
+			})
+		}
+	}
+}
+
 func TestTimeoutErrorStatesTheTimeWaited(t *testing.T) {
 	for name, test := range map[string]struct {
 		o               op.Op

@@ -30,6 +30,8 @@ type task struct {
 	intents   IntentResolver
 	// rejected is when a leader first rejected an operation, or zero.
 	rejected time.Time
+	// blocked is when a running transaction last held up an operation, or zero.
+	blocked time.Time
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
 	batchLimit int
@@ -140,10 +142,21 @@ func (t *task) giveUp() {
 	for _, i := range t.remaining {
 		id := routes.Find(t.ops[i])
 		if byPartition[id] == nil {
-			byPartition[id] = t.r.TimeoutError(id, t.began, t.cause)
+			byPartition[id] = t.r.TimeoutError(id, t.began, t.causeOf(i))
 		}
 		t.out[i].Err = byPartition[id]
 	}
+}
+
+var errBlocked = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
+
+// causeOf returns why an operation has no outcome at the deadline. The deadline cuts the last round short, which then
+// fails as if the partition had no leader. A recent response of the leader therefore takes precedence.
+func (t *task) causeOf(i int) error {
+	if t.out[i].Intent != nil && time.Since(t.blocked) < t.r.AttemptTimeout() {
+		return errBlocked
+	}
+	return t.cause
 }
 
 const noLeader = "no leader is reachable from this node"
@@ -409,7 +422,7 @@ func (t *task) conflicts(intent, earlier *op.Intent, read bool) bool {
 	case t.how == failOnIntents || t.how == passOneIntent:
 		return true
 	default:
-		t.cause = fmt.Errorf("%w: a running transaction has written the key", ErrTryAgain)
+		t.cause, t.blocked = errBlocked, time.Now()
 	}
 	return false
 }
