@@ -13,7 +13,8 @@ func (d *Driver) FitsEntry(b *Buffered) bool {
 	id := d.router.Partition(b.Primary)
 	readsElsewhere := slices.ContainsFunc(b.Reads.Versions, func(r op.ReadVersion) bool { return d.router.Partition(r.Name) != id })
 	holdsElsewhere := slices.ContainsFunc(b.Holds, func(o op.Op) bool { return d.router.Partition(o.Target()) != id })
-	return !readsElsewhere && !holdsElsewhere && len(b.Reads.Ranges) == 0 && b.bytes() <= writesChunkBytes
+	inOnePartition := !readsElsewhere && !holdsElsewhere && len(b.Reads.Ranges) == 0
+	return inOnePartition && b.bytes() <= writesChunkBytes
 }
 
 // Entry makes one attempt to commit buffered writes as an op.CommitMulti without other parts. b.Reads must include the

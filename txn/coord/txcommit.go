@@ -66,7 +66,8 @@ func (t *tx) commitInteractive(ctx context.Context) (op.Timestamp, error) {
 // forEntry returns the transaction as Driver.Entry takes it, or nil if it needs intents on any layout.
 func (t *tx) forEntry() *commit.Buffered {
 	allowed := t.c.o.SingleEntry && t.rules >= op.V11
-	if !allowed || t.set.writes == 0 || t.set.pages.stagedAt != 0 || slices.ContainsFunc(t.set.order, (*name).needsIntent) {
+	allBuffered := t.set.writes > 0 && t.set.pages.stagedAt == 0
+	if !allowed || !allBuffered || slices.ContainsFunc(t.set.order, (*name).needsIntent) {
 		return nil
 	}
 	b := t.buffered(0)

@@ -59,8 +59,8 @@ func (v view) Peek(id op.Name) (mvcc.Record, bool, error) {
 	}
 	p, ok := v.t.set.prefetched[keyOf(id)]
 	res, err := p.out.Result, p.out.Err
-	usable := ok && (v.t.steps != nil || v.t.interactive && err == nil)
-	if !usable || res.Status != op.OK {
+	usable := v.t.steps != nil || v.t.interactive && err == nil
+	if !ok || !usable || res.Status != op.OK {
 		res, err = v.t.readRange(v.ctx, &op.Version{Name: id, Full: true})
 	}
 	return mvcc.Record{TS: res.TS, Rev: res.Rev, Type: res.Key().Type, Value: res.Value}, res.Found, err

@@ -50,7 +50,8 @@ func fenced(r Recipe) Recipe {
 		}
 		c := w.(*client)
 		// The hold of an earlier round lasts until its session expires, so each worker has a new name.
-		if c.fence, err = c.Lock(c.lock+rand.Text(), false); err != nil {
+		c.fence, err = c.Lock(c.lock+rand.Text(), false)
+		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 		return c, nil
