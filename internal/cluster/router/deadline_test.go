@@ -83,27 +83,38 @@ func TestOutageOfASlowClusterFailsAtTheRequestTimeout(t *testing.T) {
 	}
 }
 
-// With these delays, the deadline falls into each of the calls of a round.
+// scriptRunningCommit makes reads wait for an intent, and writes for a latch, until the leader is lost.
+func (s *scripted) scriptRunningCommit(delay, lostAfter time.Duration) {
+	began := time.Now()
+	s.script(func(_ context.Context, m message) (rpc.Raw, error) {
+		time.Sleep(delay)
+		switch {
+		case time.Since(began) > lostAfter:
+			return rpc.Raw{codeNotLeader}, nil
+		case m.ops[0].Kind() == op.KindTxnRead:
+			return allAre(m, op.Result{Found: true, Txn: &running})
+		case m.ops[0].ReadOnly():
+			return allAre(m, blockedByTxn(1))
+		}
+		return allAre(m, op.Result{Status: op.Again})
+	})
+}
+
+// With these delays, the deadline falls into each call of a round.
 func TestBlockedOperationReportsAnOutageOnlyIfThereIsOne(t *testing.T) {
-	for delay := time.Millisecond; delay < 200*time.Millisecond; delay += 13 * time.Millisecond {
-		for lostAfter, want := range map[time.Duration]error{time.Second: ErrClusterDown, time.Hour: ErrTryAgain} {
-			runScripted(t, oneRange, func(s *scripted) {
-				began := time.Now()
-				s.script(func(_ context.Context, m message) (rpc.Raw, error) {
-					time.Sleep(delay)
-					if time.Since(began) > lostAfter {
-						return rpc.Raw{codeNotLeader}, nil
+	for _, o := range []op.Op{&op.Get{Key: []byte(lowKey)}, set(lowKey)} {
+		for delay := time.Millisecond; delay < 200*time.Millisecond; delay += 13 * time.Millisecond {
+			for lostAfter, want := range map[time.Duration]error{time.Second: ErrClusterDown, time.Hour: ErrTryAgain} {
+				runScripted(t, oneRange, func(s *scripted) {
+					s.scriptRunningCommit(delay, lostAfter)
+					err := s.Do(s.ctx, []op.Op{o})[0].Err
+					wasInFlight := !o.ReadOnly() && errors.Is(err, ErrUncertain)
+					if !errors.Is(err, want) && !wasInFlight {
+						t.Errorf("with a delay of %v and a leader for %v, %T ended with %v", delay, lostAfter, o, err)
 					}
-					if m.ops[0].Kind() == op.KindTxnRead {
-						return allAre(m, op.Result{Found: true, Txn: &running})
-					}
-					return allAre(m, blockedByTxn(1))
+					time.Sleep(time.Minute)
 				})
-				if err := s.Do(s.ctx, []op.Op{&op.Get{Key: []byte(lowKey)}})[0].Err; !errors.Is(err, want) {
-					t.Errorf("with a delay of %v and a leader for %v, the read ended with %v", delay, lostAfter, err)
-				}
-				time.Sleep(time.Minute)
-			})
+			}
 		}
 	}
 }

@@ -30,8 +30,8 @@ type task struct {
 	intents   IntentResolver
 	// rejected is when a leader first rejected an operation, or zero.
 	rejected time.Time
-	// blocked is when a running transaction last held up an operation, or zero.
-	blocked time.Time
+	// heldUp is when the leader of each partition last made an operation wait for other work.
+	heldUp map[uint32]time.Time
 	// batchLimit is the batch size after a log entry had no room for a whole batch, and 0 before.
 	// See coalesce.go.
 	batchLimit int
@@ -142,7 +142,7 @@ func (t *task) giveUp() {
 	for _, i := range t.remaining {
 		id := routes.Find(t.ops[i])
 		if byPartition[id] == nil {
-			byPartition[id] = t.r.TimeoutError(id, t.began, t.causeOf(i))
+			byPartition[id] = t.r.TimeoutError(id, t.began, t.causeOf(id, i))
 		}
 		t.out[i].Err = byPartition[id]
 	}
@@ -152,11 +152,21 @@ var errBlocked = fmt.Errorf("%w: a running transaction has written the key", Err
 
 // causeOf returns why an operation has no outcome at the deadline. The deadline cuts the last round short, which then
 // fails as if the partition had no leader. A recent response of the leader therefore takes precedence.
-func (t *task) causeOf(i int) error {
-	if t.out[i].Intent != nil && time.Since(t.blocked) < t.r.AttemptTimeout() {
+func (t *task) causeOf(id uint32, i int) error {
+	switch {
+	case time.Since(t.heldUp[id]) >= t.r.AttemptTimeout():
+		return t.cause
+	case t.out[i].Intent != nil:
 		return errBlocked
 	}
-	return t.cause
+	return nil
+}
+
+func (t *task) noteHeldUp(id uint32) {
+	if t.heldUp == nil {
+		t.heldUp = map[uint32]time.Time{}
+	}
+	t.heldUp[id] = time.Now()
 }
 
 const noLeader = "no leader is reachable from this node"
@@ -374,6 +384,9 @@ func (t *task) finishBatch(b *batch, results []op.Result, err error, rest []int)
 			}
 			t.out[i].Intent = results[k].Intent
 		}
+		if res.Status == op.Again || res.Status == op.Blocked && t.cause == errBlocked {
+			t.noteHeldUp(b.id)
+		}
 		if res.Status == op.Moved {
 			t.moved = true
 			if b.replica != nil {
@@ -422,7 +435,7 @@ func (t *task) conflicts(intent, earlier *op.Intent, read bool) bool {
 	case t.how == failOnIntents || t.how == passOneIntent:
 		return true
 	default:
-		t.cause, t.blocked = errBlocked, time.Now()
+		t.cause = errBlocked
 	}
 	return false
 }
