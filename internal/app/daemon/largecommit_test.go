@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,17 +30,26 @@ func duringLargeCommit(s *simulated, form [2]string, meanwhile func(coordinator,
 		lines = append(lines, fmt.Sprintf("SET k%d %s", i, strings.Repeat("v", 512<<10)))
 	}
 	c.do(lines...)
-	s.Net.SetFaults(simnet.Faults{BytesPerSec: 1 << 20})
+	// The latency keeps the commit point from following the last intent between two polls.
+	s.Net.SetFaults(simnet.Faults{BytesPerSec: 1 << 20, Latency: 20 * time.Millisecond})
 	defer s.Net.SetFaults(simnet.Faults{})
 	var running sync.WaitGroup
 	defer running.Wait()
+	var failure string
+	var ended atomic.Bool
 	running.Go(func() {
 		for s.Nodes[other].Replica(1).Machine().State().Intents == 0 {
+			if ended.Load() {
+				s.t.Errorf("%s ended with %q before it had an intent", form[1], failure)
+				return
+			}
 			time.Sleep(10 * time.Millisecond)
 		}
 		meanwhile(coordinator, other)
 	})
-	return firstError(c.try(form[1])[0])
+	failure = firstError(c.try(form[1])[0])
+	ended.Store(true)
+	return failure
 }
 
 const readLargeCommit = "EXISTS k0 k1 k2 k3 k4 k5 k6 k7 k8 k9 k10 k11"
@@ -72,10 +82,10 @@ func TestLargeCommitOfAFailedNodeBlocksBriefly(t *testing.T) {
 	for name, form := range largeCommits {
 		simulate(t, configWith(t, "partitions", "2", "memtable-bytes", "32MiB"), 3, func(s *simulated) {
 			duringLargeCommit(s, form, func(coordinator, other int) {
-				s.Net.SetFaults(simnet.Faults{})
 				for i := range 3 {
 					s.Net.Cut(s.PeerAddress(coordinator), s.PeerAddress(i))
 				}
+				s.Net.SetFaults(simnet.Faults{})
 				began := time.Now()
 				if keys := awaitKeys(s, other); keys != "0" || time.Since(began) > blockedKeysBound {
 					t.Errorf("%s: %s keys exist, and were blocked for %v", name, keys, time.Since(began))
