@@ -382,7 +382,7 @@ func TestBordersDoNotOscillate(t *testing.T) {
 	for seed := range uint64(*seeds) {
 		rnd := rand.New(rand.NewPCG(seed, 5))
 		from, width := rnd.IntN(op.Slots), op.Slots/(1+rnd.IntN(4))
-		ops, bytes := uint64(1+rnd.IntN(12)), uint64(1)<<(10+rnd.IntN(10))
+		ops, bytes := uint64(1+rnd.IntN(12)), uint64(1)<<(13+rnd.IntN(10))
 		w := newWorld(1, func(i int) (uint64, uint64) {
 			return ops * uint64(boolToInt((i-from+op.Slots)%op.Slots < width)*op.Slots/width), bytes
 		})
