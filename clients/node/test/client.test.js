@@ -264,7 +264,8 @@ test("watches work beyond the server's limit for one connection", { skip: isIore
   const has = async (count) => (await operator.client("LIST")).split("\n").some((line) => line.includes(name) && line.endsWith(` kwatch=${count}`));
   const since = await client.timestamp();
   for (let count = 1; count <= WATCHES_MAX; count++) {
-    own.watch(`${name}/idle`, { since }).next().catch(() => {});
+    // The server visits all watchers of a key when one joins, so the watches have many keys.
+    own.watch(`${name}/idle/${Math.floor(count / 500)}`, { since }).next().catch(() => {});
     if (count % 10_000 === 0) await until(() => has(count));
   }
   const watches = Array.from({ length: 3 }, () => own.watch(`${name}/busy`, { since }));
