@@ -353,3 +353,27 @@ func TestLargeCommitExtendsItsRecord(t *testing.T) {
 			"pending(); prepare(a) prepare(b); reply; abort(a); undo(a) undo(b); forget(a)"},
 	})
 }
+
+// One request for all chunks could exceed the request timeout on a healthy node.
+func TestValidationSendsOneChunkAtATime(t *testing.T) {
+	validate := func(s *fixture) error {
+		reads := &ReadSet{}
+		for _, key := range []string{"a", "b", "c"} {
+			read := op.ReadVersion{Name: op.Key([]byte(key))}
+			reads.Versions = append(reads.Versions, slices.Repeat([]op.ReadVersion{read}, namesChunkBytes/readWeight(read))...)
+		}
+		err := s.d.Validate(s.t.Context(), s.txn.ID, reads, s.txn.From, false)
+		sent := 0
+		for _, o := range committest.Sent[*op.ValidateReads](s.Router) {
+			sent += len(o.Reads)
+		}
+		if err == nil && sent != len(reads.Versions) {
+			s.t.Errorf("%d of %d reads were validated", sent, len(reads.Versions))
+		}
+		return err
+	}
+	play(t, []scenario{
+		{"all hold", validate, nil, nil, "validate(a); validate(b); validate(c); reply"},
+		{"one has changed", validate, outcomes{"validate(b)": {{Status: op.Conflict}}}, ErrConflict, "validate(a); validate(b); reply"},
+	})
+}

@@ -24,6 +24,21 @@ func (d *Driver) Validate(ctx context.Context, id op.TxnID, reads *ReadSet, at o
 	if reads.Expiry != 0 && reads.Expiry <= at {
 		return Conflict(Expired)
 	}
+	rest := *reads
+	for versions := range chunk.ByWeight(reads.Versions, namesChunkBytes, readWeight) {
+		if len(versions) == len(rest.Versions) { // The last chunk shares its request with the ranges.
+			break
+		}
+		if err := d.validateChunk(ctx, id, &ReadSet{Versions: versions}, at, wait); err != nil {
+			return err
+		}
+		rest.Versions = rest.Versions[len(versions):]
+	}
+	return d.validateChunk(ctx, id, &rest, at, wait)
+}
+
+// validateChunk is Validate in one request, which has the request timeout.
+func (d *Driver) validateChunk(ctx context.Context, id op.TxnID, reads *ReadSet, at op.Timestamp, wait bool) error {
 	for sent := 1; ; sent++ {
 		ops := d.validationOps(id, reads, at)
 		if len(ops) == 0 {
@@ -70,9 +85,7 @@ func (d *Driver) Assert(ctx context.Context, o *op.LockHeld) (op.Result, error) 
 
 func (d *Driver) validationOps(id op.TxnID, reads *ReadSet, at op.Timestamp) (ops []op.Op) {
 	for _, part := range chunk.ByID(reads.Versions, func(s op.ReadVersion) uint32 { return d.router.Partition(s.Name) }) {
-		for seen := range chunk.ByWeight(part, namesChunkBytes, readWeight) {
-			ops = append(ops, &op.ValidateReads{Txn: id, Reads: seen, At: at})
-		}
+		ops = append(ops, &op.ValidateReads{Txn: id, Reads: part, At: at})
 	}
 	for _, s := range reads.Ranges {
 		for _, cut := range SplitRange(d.router.State(), s) {
