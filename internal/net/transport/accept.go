@@ -3,6 +3,7 @@ package transport
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"time"
 
@@ -138,13 +139,18 @@ func (n *Network) caller(ident identity) *peer {
 	return p
 }
 
-// refuse counts a rejected connection and logs it at most once per minute and host.
+// refuse counts a rejected connection and logs it at most once per minute and host. Broken connections have a limit of
+// their own, so that they do not hide a reason on which the operator must act.
 func (n *Network) refuse(host string, err error) {
 	if n.ctx.Err() != nil || errors.Is(err, errOwnConnection) || errors.Is(err, errStarting) {
 		return
 	}
 	n.refused.Add(1)
-	if n.warned.allow("refuse " + host) {
+	kind := "refuse "
+	if _, failed := errors.AsType[*net.OpError](err); failed || errors.Is(err, io.EOF) {
+		kind = "broken "
+	}
+	if n.warned.allow(kind + host) {
 		n.log.Warn().Err(err).Str("from", host).Msg("rejected a connection to the peer port")
 	}
 }
