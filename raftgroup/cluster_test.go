@@ -708,7 +708,7 @@ func TestTransfersFarApart(t *testing.T) {
 			if err := <-failed; err == nil || l.group.instance.Load() != first {
 				t.Fatal("the replica was started again:", err)
 			}
-			time.Sleep(2 * transferPause)
+			time.Sleep(2 * TransferPause)
 		}
 	})
 }

@@ -26,7 +26,7 @@ func (t *groupTransport) resend() {
 }
 
 // awaitFollowerMax limits how long a replication failure is hidden from Raft. Together with Raft's
-// own backoff it must stay below transferPause.
+// own backoff it must stay below TransferPause.
 const awaitFollowerMax = 30 * time.Second
 
 // awaitFollower waits until an unreachable follower responds to a heartbeat. Raft doubles its

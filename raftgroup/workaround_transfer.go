@@ -43,9 +43,9 @@ type transferRequest struct {
 
 var errTransferOutdated = errors.New("the leadership transfer is from an earlier term")
 
-// transferPause is how long a voter is not offered leadership after a failed transfer. It exceeds
+// TransferPause is how long a voter is not offered leadership after a failed transfer. It exceeds
 // Raft's longest replication backoff.
-const transferPause = time.Minute
+const TransferPause = time.Minute
 
 // transfers allows one transfer per voter at a time, and none soon after a failed one. A transfer
 // first queues a trigger for the voter's replication goroutine. That queue has one slot and is not
@@ -60,7 +60,7 @@ func (t *transfers) begin(to string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if until, ok := t.until[to]; ok && (until.IsZero() || time.Now().Before(until)) {
-		return fmt.Errorf("a leadership transfer to %q is in progress or failed less than %v ago; retry later", to, transferPause)
+		return fmt.Errorf("a leadership transfer to %q is in progress or failed less than %v ago; retry later", to, TransferPause)
 	}
 	if t.until == nil {
 		t.until = map[string]time.Time{}
@@ -77,5 +77,5 @@ func (t *transfers) end(to string, err error) {
 		delete(t.until, to)
 		return
 	}
-	t.until[to] = time.Now().Add(transferPause)
+	t.until[to] = time.Now().Add(TransferPause)
 }

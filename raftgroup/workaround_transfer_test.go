@@ -20,7 +20,7 @@ func TestOneTransferPerVoter(t *testing.T) {
 			if err := all.begin("b"); (err != nil) != pauses {
 				t.Errorf("after the result %v: %v", result, err)
 			}
-			time.Sleep(transferPause)
+			time.Sleep(TransferPause)
 			if err := all.begin("b"); pauses && err != nil {
 				t.Errorf("after the pause: %v", err)
 			}

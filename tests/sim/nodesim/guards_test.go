@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/cluster/placement"
 	"kahuna/internal/op"
 	"kahuna/internal/state/fsm"
+	"kahuna/raftgroup"
 	"kahuna/tests/sim/fakegroup"
 	"kahuna/tests/workload"
 )
@@ -144,9 +145,10 @@ func (r *guardRun) outlastFastPath() error {
 	return r.guards.Outlast(r.client, merge, func() error { return r.repartition(3) })
 }
 
-// moveLeader transfers the leadership of a partition until it is at the node that to has returned.
+// moveLeader transfers the leadership of a partition until it is at the node that to has returned. A transfer can time
+// out while that node catches up after a fault, and the group then refuses another for raftgroup.TransferPause.
 func (r *guardRun) moveLeader(id uint32, to func() int) error {
-	return await(recoverMax, func() error {
+	return await(raftgroup.TransferPause+recoverMax, func() error {
 		target := to()
 		if target >= 0 {
 			r.transfer(id, target)
