@@ -10,6 +10,7 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 
 	"kahuna/internal/app/kvfile"
+	"kahuna/internal/base/linediff"
 	"kahuna/internal/base/text"
 	"kahuna/internal/op"
 )
@@ -64,7 +65,9 @@ func (s *side) text() string {
 func unified(key string, before, after side) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "--- %s\n+++ %s", before.label(key), after.label(key))
-	for i, line := range slices.Collect(strings.Lines(udiff.Unified("", "", before.text(), after.text()))) {
+	old := before.text()
+	hunks, _ := udiff.ToUnified("", "", old, linediff.Edits(old, after.text()), udiff.DefaultContextLines) // The edits are consistent.
+	for i, line := range slices.Collect(strings.Lines(hunks)) {
 		if i >= 2 { // The library's labels come first.
 			b.WriteString("\n" + text.Escape(strings.TrimSuffix(line, "\n")))
 		}
