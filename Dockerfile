@@ -13,6 +13,7 @@ RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X kahuna/i
  && cat /etc/ssl/certs/ca-certificates.crt > /out/ca-certificates.crt \
  && cat /usr/share/doc/ca-certificates/copyright > /out/ca-certificates.copyright \
  && mkdir /out/data \
+ && mkdir /out/tmp \
  && echo 'kahuna:x:65532:65532::/data:/nonexistent' > /out/passwd \
  && echo 'kahuna:x:65532:' > /out/group
 
@@ -26,6 +27,8 @@ COPY LICENSE /usr/share/doc/kahuna/
 COPY docs /usr/share/doc/kahuna/docs
 COPY --from=build /out/kahuna /kahuna
 COPY --from=build --chown=65532:65532 /out/data /data
+# kv import and kv watch keep their input in a temporary file.
+COPY --from=build --chown=65532:65532 /out/tmp /tmp
 USER 65532:65532
 WORKDIR /data
 # Clients connect from outside the container, so the node refuses them until it has KAHUNA_REQUIREPASS,

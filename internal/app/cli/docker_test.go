@@ -73,7 +73,7 @@ func TestDockerfileSettings(t *testing.T) {
 		t.Error("the image admits clients without a password")
 	}
 	text := strings.Join(instructions(t), "\n")
-	for _, want := range []string{"VOLUME " + cfg.DataDir, "STOPSIGNAL SIGTERM", `CMD ["/kahuna", "ping", "--ready"]`, "USER 65532:65532", "CGO_ENABLED=0"} {
+	for _, want := range []string{"VOLUME " + cfg.DataDir, "STOPSIGNAL SIGTERM", `CMD ["/kahuna", "ping", "--ready"]`, "USER 65532:65532", "CGO_ENABLED=0", "--chown=65532:65532 /out/tmp /tmp"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("there is no %q", want)
 		}

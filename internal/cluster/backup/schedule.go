@@ -24,10 +24,11 @@ type Schedule struct {
 }
 
 // ParseSchedule parses a cron line with five fields in UTC, a descriptor such as "@daily" or
-// "@every 10m", or an interval such as "10m". "off" and "" give the zero Schedule.
+// "@every 10m", or an interval such as "10m". "off" and "" give the zero Schedule. So does "false",
+// into which YAML turns an unquoted off.
 func ParseSchedule(text string) (Schedule, error) {
 	spec := strings.ToLower(strings.TrimSpace(text))
-	if spec == "" || spec == "off" {
+	if spec == "" || spec == "off" || spec == "false" {
 		return Schedule{}, nil
 	}
 	if every, err := time.ParseDuration(strings.TrimPrefix(spec, "@every ")); err == nil {

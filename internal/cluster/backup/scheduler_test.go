@@ -231,7 +231,7 @@ func TestOneRunPerClusterAndFailover(t *testing.T) {
 
 func TestParseSchedule(t *testing.T) {
 	for text, valid := range map[string]bool{
-		"": true, "OFF": true, "90s": true, "@every 1h": true, "@Daily": true, "*/5 3 * * MON": true,
+		"": true, "OFF": true, "false": true, "90s": true, "@every 1h": true, "@Daily": true, "*/5 3 * * MON": true,
 		"10ms": false, "-1h": false, "often": false, "* * * *": false, "0 0 30 2 *": false, "TZ=UTC": false,
 	} {
 		if _, err := backup.ParseSchedule(text); (err == nil) != valid {

@@ -172,6 +172,8 @@ func newBucket(location string, o S3Options, transport http.RoundTripper) (b *bu
 	if err != nil {
 		return nil, fmt.Errorf("backup-s3-endpoint: %w", err)
 	}
+	// The library would replace each endpoint of AWS with its dual-stack form, which a private endpoint may not serve.
+	api.SetS3EnableDualstack(strings.Contains(endpoint.Host, ".dualstack."))
 	b.api.Store(api)
 	return b, nil
 }

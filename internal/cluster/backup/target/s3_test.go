@@ -364,3 +364,16 @@ func TestAddressingAndSessionToken(t *testing.T) {
 		})
 	}
 }
+
+func TestEndpointOfAWSKeepsItsForm(t *testing.T) {
+	for _, endpoint := range []string{"s3.eu-west-1.amazonaws.com", "s3.dualstack.eu-west-1.amazonaws.com"} {
+		s := new(fakeS3)
+		b, err := newBucket("s3://backups", S3Options{Endpoint: "https://" + endpoint, Region: "eu-west-1", AccessKey: "a", SecretKey: "b"}, s)
+		if err == nil {
+			err = put(t, b, 0, content(5))
+		}
+		if err != nil || s.last.URL.Host != "backups."+endpoint {
+			t.Errorf("%s: error %v, request %+v", endpoint, err, s.last)
+		}
+	}
+}
