@@ -310,3 +310,13 @@ func TestRestoreKeepsTheStoredPassword(t *testing.T) {
 	h.spawn("--requirepass", "other").expectExit("a joining or restored node")
 	h.start("--requirepass", "first").expectPasswords("second", "first")
 }
+
+func TestNodesConnectInFIPSMode(t *testing.T) {
+	t.Parallel()
+	flags, fips := secretFlags(t), []string{"GODEBUG=fips140=on"}
+	first := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: flags, Env: fips})
+	for _, env := range [][]string{fips, nil} {
+		joined := start(t, framework.ServerConfig{Dir: t.TempDir(), Args: append(flags, "--join", first.Peer), Env: env})
+		expect(t, connect(t, joined.Listen), "0", "EXISTS", "key")
+	}
+}

@@ -52,7 +52,6 @@ var throwawayTLS = sync.OnceValues(func() (*tls.Config, error) {
 	return &tls.Config{
 		Certificates:       []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: private}},
 		InsecureSkipVerify: true, MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
-		CurvePreferences: []tls.CurveID{tls.X25519}, // The handshake then also passes a link that drops large packets.
 	}, errors.Join(keyErr, err)
 })
 
