@@ -13,6 +13,7 @@ import (
 	"kahuna/internal/base/cpugate"
 	"kahuna/internal/cluster/feed/invalidation"
 	"kahuna/internal/cluster/lessor"
+	"kahuna/internal/op"
 	"kahuna/internal/redis/acl"
 	"kahuna/internal/redis/audit"
 	"kahuna/internal/redis/auth"
@@ -42,6 +43,8 @@ type Options struct {
 	Cursors  *cursor.Table
 	// ClockAhead is command.Env.ClockAhead.
 	ClockAhead func() (ahead time.Duration, wall time.Time)
+	// Created is command.Env.Created.
+	Created func() op.Timestamp
 	// ReplyTimes, unless it is nil, returns the current estimates for HELLO.
 	ReplyTimes func() ReplyTimes
 	// Share changes a shared setting on all nodes, including this one; see Tunable.
@@ -102,7 +105,7 @@ func newHandler(o Options, rows []command.Row) *Handler {
 	h := &Handler{
 		Env: &command.Env{
 			Backend: o.Backend, History: o.History, Feed: o.Feed, KeyWaits: o.KeyWaits, Lessor: o.Leases,
-			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health, ClockAhead: o.ClockAhead,
+			Cluster: o.Cluster, Operators: o.Operators, Backups: o.Backups, Health: o.Health, ClockAhead: o.ClockAhead, Created: o.Created,
 			Limits: o.Limits.WithDefaults(), Table: command.NewTable(rows), Stats: stats.New(), Cursors: o.Cursors, Now: o.Now, Rand: o.Rand,
 		},
 		share: o.Share, hub: o.Hub, after: o.After, audit: o.Audit, gate: o.Gate, settings: o.Settings, scriptLog: o.Scripts.Log,

@@ -17,6 +17,7 @@ type AsOfTime struct {
 	Given       bool
 	offsetMilli int64        // if negative, the offset from now
 	at          op.Timestamp // used if offsetMilli is 0
+	isTimestamp bool         // at was given as a timestamp, and not as a Unix time
 	Typed       string       // the option and its argument, for errors
 }
 
@@ -52,7 +53,8 @@ func (p *Parser) pointInTime(option string, beginning int64) AsOfTime {
 		if !ok {
 			p.Fail(fmt.Sprintf("ERR %s is not a time: %s", a.Typed, forms))
 		}
-		if !op.IsTimestamp(v) {
+		a.isTimestamp = op.IsTimestamp(v)
+		if !a.isTimestamp {
 			p.refusePastUnixTime(a.Typed)
 		}
 	}
@@ -68,7 +70,29 @@ func (e *Env) ResolveAsOf(ctx context.Context, a AsOfTime) (op.Timestamp, error)
 	if err != nil {
 		return 0, err
 	}
-	return a.Resolve(now), nil
+	return max(a.Resolve(now), e.created()), nil // A client may go on to follow the feed from this timestamp.
+}
+
+func (e *Env) created() op.Timestamp {
+	if e.Created == nil {
+		return 0
+	}
+	return e.Created()
+}
+
+// FeedPosition returns the position for the argument of SINCE, which has resolved to at. The cluster returns no timestamp
+// from before its creation, so the client has such a one from a cluster that this one has replaced. The feed cannot
+// report the loss of that cluster's keys.
+func (e *Env) FeedPosition(since AsOfTime, at op.Timestamp) (op.Timestamp, error) {
+	created := e.created()
+	switch {
+	case !since.Given || at >= created:
+		return at, nil
+	case since.isTimestamp:
+		return 0, resp.Error(fmt.Sprintf("ERR the history after %d was collected: SINCE precedes the creation of this cluster. "+
+			"Read the current state and continue from its timestamp", at))
+	}
+	return created, nil
 }
 
 // Absolute returns the timestamp of a, or 0 if a is relative or not set.

@@ -38,6 +38,8 @@ type Env struct {
 	Config  func() []Setting // the settings of CONFIG GET
 	// ClockAhead is tso.Service.Ahead. It is nil if cluster time is never ahead of Now.
 	ClockAhead func() (ahead time.Duration, wall time.Time)
+	// Created is gc.History.Created. It may be nil.
+	Created func() op.Timestamp
 	// WatchCount is the number of watches in the watch sets of all connections.
 	WatchCount atomic.Int64
 	// SequenceSkip is the number of values that a new sequence skips. It is 0 except after a restore.

@@ -84,6 +84,9 @@ func takeBlockTime(p *command.Parser) time.Duration {
 func (w *changesRequest) run(ctx context.Context, c *command.Call, _ time.Time) (*command.Wait, error) {
 	var err error
 	w.query.Since, err = c.ResolveAsOf(ctx, w.since)
+	if err == nil {
+		w.query.Since, err = c.FeedPosition(w.since, w.query.Since)
+	}
 	if err != nil {
 		return nil, w.since.Explain(err)
 	}

@@ -89,6 +89,9 @@ func parseWatchAdd(p *command.Parser) command.Request {
 			return nil, err
 		}
 		r.query.Since, err = watchStart(ctx, c, r.since)
+		if err == nil {
+			r.query.Since, err = c.FeedPosition(r.since, r.query.Since)
+		}
 		if err != nil {
 			return nil, r.since.Explain(err)
 		}

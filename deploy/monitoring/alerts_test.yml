@@ -324,6 +324,18 @@ tests:
               runbook: docs/operations/runbook.md#kahunasecretsdiffer
   - interval: 1m
     input_series:
+      - {series: 'kahuna_certificate_unusable{job="bad",instance="n1",setting="tls-cert-file"}', values: _x80 1x10}
+      - {series: 'kahuna_certificate_unusable{job="good",instance="n1",setting="tls-cert-file"}', values: _x90 1}
+    alert_rule_test:
+      - alertname: KahunaCertificateUnusable
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: bad, instance: n1, setting: tls-cert-file}
+            exp_annotations:
+              summary: The peers or clients of a Kahuna node would refuse its certificate.
+              runbook: docs/operations/runbook.md#kahunacertificateunusable
+  - interval: 1m
+    input_series:
       - {series: 'kahuna_replaced_disk_replicas_missing{job="bad",instance="n1",node="n3"}', values: 0x80 4x9}
       - {series: 'kahuna_replaced_disk_replicas_missing{job="good",instance="n1",node="n3"}', values: 0x89 4}
     alert_rule_test:

@@ -38,7 +38,7 @@ var layers = []layer{
 	{packages: in(app, "daemon")},
 	{packages: in(app, "console", "metrics", "rollout")},
 	{packages: in(app, "nodeinfo")},
-	{packages: in(app, "admin", "certs", "config", "demo", "importer", "kvcopy", "lockrun", "version")},
+	{packages: in(app, "admin", "config", "demo", "importer", "kvcopy", "lockrun", "version")},
 	{packages: in(app, "exit", "keytree", "kvfile", "lockrun/proctree", "remote", "streamcopy")},
 	{packages: []string{"server", "commands", "client"}},
 	{packages: []string{"commands/admin", "commands/coordination"}},
@@ -70,7 +70,7 @@ var layers = []layer{
 	{packages: in(cluster, "upgrade/clusterversion", "pace")},
 	{packages: in(network, "longpoll")},
 	{packages: in(network, "rpc", "transport")},
-	{packages: []string{"raftgroup"}},
+	{packages: []string{"raftgroup", network + "/certs"}},
 	{packages: in(base, "bundle")},
 	{packages: in(base, "clock/backoff", "round")},
 	{packages: in(base, "clock")},
@@ -88,7 +88,7 @@ var layers = []layer{
 	{packages: []string{"internal/op", redis + "/resp"}, deterministic: true},
 	{packages: in(base, "chunk", "codec", "glob"), deterministic: true},
 	{packages: in(base, "async/workerpool", "cpugate", "fs/reread")},
-	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "invariants", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "timerslack", "yield")},
+	{packages: in(base, "fs/diskfree", "fs/fsync", "fs/privatetmp", "histogram", "invariants", "linediff", "logbuffer", "memory", "recent", "socket", "async/lastknown", "async/notify", "async/taskgroup", "text", "timerslack", "yield")},
 }
 
 const orderReason = "layers go strictly downward, so that each can be understood and simulated without those above it"

@@ -2,11 +2,13 @@ package daemon
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"kahuna/internal/op"
 	"kahuna/internal/redis/resp"
 )
 
@@ -239,5 +241,27 @@ func TestFeedWatchersShareReads(t *testing.T) {
 		if reads := s.Nodes[0].Stats().ChangePages - before; reads < writes-1 || reads > 3*writes {
 			t.Errorf("%d writes caused %d reads", writes, reads)
 		}
+	})
+}
+
+// A reader of a cluster that this one has replaced must list again, but a time before the creation is only the beginning.
+func TestFeedRefusesAPositionOfAnEarlierCluster(t *testing.T) {
+	withFeed(t, func(_ *simulated, c *pipeClient) {
+		c.do("SET k v")
+		now, _ := strconv.ParseUint(c.do("TIMESTAMP").Text, 10, 64)
+		earlier := op.Timestamp(now).Add(-time.Hour.Milliseconds())
+		c.do("KWATCH OPEN")
+		for _, request := range []string{"KCHANGES k", "KCHANGES k BLOCK 10", "KWATCH ADD tag k"} {
+			if got := c.try(fmt.Sprintf("%s SINCE %d", request, earlier))[0].Text; !strings.Contains(got, "was collected") {
+				t.Errorf("%s returned %s", request, got)
+			}
+		}
+		for _, since := range []string{"0", "-3600000", fmt.Sprint(earlier.UnixMilli())} {
+			c.wantChanges(&resp.Reply{Text: since}, "k", "k 1 v")
+			c.wantChanges(c.do("KWATCH ADD tag"+since+" k SINCE "+since), "k", "k 1 v")
+		}
+		began := c.do("BEGIN READONLY ASOF -3600000")
+		c.do("ROLLBACK")
+		c.wantChanges(began, "k", "k 1 v")
 	})
 }

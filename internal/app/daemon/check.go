@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -14,12 +15,14 @@ import (
 	"kahuna/internal/base/fs/privatetmp"
 	"kahuna/internal/cluster/logdir"
 	"kahuna/internal/cluster/membership"
+	"kahuna/internal/cluster/status/health"
 )
 
 // Check returns the errors in cfg, and in the files that it names, that would keep a server from
-// starting. It writes nothing and binds no port, so it can run beside the server.
+// starting or others from connecting to it. It writes nothing and binds no port, so it can run beside the server.
 func Check(cfg *config.Config) error {
-	_, tlsErr := loadServerTLS(cfg, zerolog.Nop())
+	source, tlsErr := loadServerTLS(cfg, zerolog.Nop())
+	tlsErr = cmp.Or(tlsErr, checkCertificate(clientCertSetting, source))
 	_, backupErr := backupPlan(cfg, "")
 	return errors.Join(checkDataDir(cfg.DataDir, mayCreateFiles), checkClaimed(cfg), checkPeerProof(cfg), checkListeners(cfg), tlsErr, backupErr)
 }
@@ -104,7 +107,8 @@ func checkListeners(cfg *config.Config) error {
 		}
 		taken[addr.String()] = l.Key
 		if l.Key == "peer-listen" {
-			if _, err := peerConfig(cfg, addr, zerolog.Nop()); err != nil {
+			_, source, err := peerConfig(cfg, addr, zerolog.Nop())
+			if err := cmp.Or(err, checkCertificate(health.PeerCertificate, source)); err != nil {
 				return err
 			}
 		}

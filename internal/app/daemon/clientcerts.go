@@ -5,8 +5,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 
-	"kahuna/internal/app/certs"
 	"kahuna/internal/app/config"
+	"kahuna/internal/net/certs"
 )
 
 // certificatePolicy decides what a client gets for its certificate, or without one.

@@ -79,6 +79,7 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 		},
 		Users:  func() []health.UserTotals { return userTotals(h) },
 		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret, Callers: callers,
+		Certificates: k.certificateProblems,
 	}
 }
 

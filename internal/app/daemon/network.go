@@ -13,13 +13,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/app/certs"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/base/text"
 	"kahuna/internal/cluster/membership"
 	"kahuna/internal/cluster/placement"
+	"kahuna/internal/net/certs"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -27,10 +27,11 @@ import (
 
 // openNetwork creates the peer transport, which takes ownership of the peer listener.
 func (k *kahunaNode) openNetwork(ports *ports, identity *membership.Identity) error {
-	c, err := peerConfig(k.cfg, ports.peer.Addr(), k.log)
+	c, source, err := peerConfig(k.cfg, ports.peer.Addr(), k.log)
 	if err != nil {
 		return exit.With(exit.Config, errors.Join(err, ports.peer.Close()))
 	}
+	k.peerCertificates = source
 	c.Listener, c.IsControl, c.Logger = ports.peer, rpc.IsControl, k.log
 	c.NodeID, c.ClusterID, c.Keys, c.IsMember = identity.Node(), identity.Cluster, k.peerKeys(identity), k.hasMemberAt
 	c.OnClaim = func(addr string, proven bool) { k.noteClaim(identity, addr, proven) }
@@ -63,8 +64,8 @@ func (k *kahunaNode) hasMemberAt(addr string) bool {
 	})
 }
 
-// peerConfig checks and returns the address and the credentials of a node that listens on addr.
-func peerConfig(cfg *config.Config, addr net.Addr, log zerolog.Logger) (c transport.Config, err error) {
+// peerConfig checks and returns the address and the credentials of a node that listens on addr. source is nil without peer TLS.
+func peerConfig(cfg *config.Config, addr net.Addr, log zerolog.Logger) (c transport.Config, source *certs.Source, err error) {
 	c.Secret, c.AlternateSecret, err = clusterSecrets(cfg)
 	usesTLS := cfg.PeerTLSCertFile != ""
 	c.Advertise = advertised(cfg, addr, cfg.AdvertisePeerPort)
@@ -79,9 +80,10 @@ func peerConfig(cfg *config.Config, addr net.Addr, log zerolog.Logger) (c transp
 		err = fmt.Errorf("peer-listen = %q is a wildcard address: set advertise-host to "+
 			"the address at which other nodes reach this one", cfg.PeerListen)
 	case usesTLS:
-		c.TLS, err = peerTLS(cfg, log)
+		source, err = loadPeerTLS(cfg, c.Advertise, log)
+		c.TLS = func() (*tls.Config, error) { return source.Current(), nil }
 	}
-	return c, err
+	return c, source, err
 }
 
 // advertised returns the address at which others reach a listener, or "" if it is unknown. A port
@@ -133,13 +135,13 @@ func readClusterSecret(key, file string) ([]byte, error) {
 	return b, nil
 }
 
-// peerTLS loads the certificates for connections between nodes, and returns the source of their current
-// settings.
-func peerTLS(cfg *config.Config, log zerolog.Logger) (func() (*tls.Config, error), error) {
-	files := certs.Files{Cert: cfg.PeerTLSCertFile, Key: cfg.PeerTLSKeyFile, CA: cfg.PeerTLSCAFile}
+// loadPeerTLS loads the certificates for connections between nodes. The other nodes reach this one at advertised.
+func loadPeerTLS(cfg *config.Config, advertised string, log zerolog.Logger) (*certs.Source, error) {
+	host, _, _ := net.SplitHostPort(advertised)
+	files := certs.Files{Cert: cfg.PeerTLSCertFile, Key: cfg.PeerTLSKeyFile, CA: cfg.PeerTLSCAFile, Verify: certs.AsPeer(host)}
 	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("failed to reload the peer TLS files") })
 	if err != nil {
 		return nil, fmt.Errorf("peer-tls-cert-file, peer-tls-key-file, peer-tls-ca-file: %w", err)
 	}
-	return func() (*tls.Config, error) { return source.Current(), nil }, nil
+	return source, nil
 }

@@ -37,6 +37,7 @@ import (
 	"kahuna/internal/cluster/sentinel"
 	"kahuna/internal/cluster/settings"
 	"kahuna/internal/cluster/status/health"
+	"kahuna/internal/net/certs"
 	"kahuna/internal/net/rpc"
 	"kahuna/internal/net/transport"
 	"kahuna/internal/op"
@@ -186,6 +187,7 @@ func (k *kahunaNode) handlerOptions(ports *ports, level *logLevel) commands.Opti
 		Now:        time.Now,
 		Rand:       rand.Uint64,
 		ClockAhead: k.node.TSO().Ahead,
+		Created:    n.GC().History().Created,
 		Settings:   k.listSettings,
 		Tunables:   append(k.tunables(level), k.sharedTunables()...),
 		After:      time.After,
@@ -268,6 +270,10 @@ type kahunaNode struct {
 	memory  *memory.Pool // nil without a budget
 
 	logBuffer *logbuffer.Writer // nil in a simulation
+
+	peerCertificates *certs.Source // nil without peer TLS
+	// unusableCertificates is the last result of watchCertificates, or nil.
+	unusableCertificates atomic.Pointer[[]health.UnusableCertificate]
 
 	// The network serves before the other fields are set, so its callbacks use these.
 	opened   atomic.Pointer[node.Node] // node, once it is open

@@ -10,9 +10,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"kahuna/internal/app/certs"
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/exit"
+	"kahuna/internal/net/certs"
 	"kahuna/server"
 )
 
@@ -74,7 +74,8 @@ func loadServerTLS(cfg *config.Config, log zerolog.Logger) (*certs.Source, error
 	if !cfg.ServesTLS() {
 		return nil, nil
 	}
-	files := certs.Files{Cert: cfg.TLSCertFile, Key: cfg.TLSKeyFile, CA: cfg.TLSCACertFile, Clients: clientCertificates[cfg.TLSAuthClients]}
+	files := certs.Files{Cert: cfg.TLSCertFile, Key: cfg.TLSKeyFile, CA: cfg.TLSCACertFile, Clients: clientCertificates[cfg.TLSAuthClients],
+		Verify: certs.AsClient}
 	source, err := certs.Load(files, func(err error) { log.Error().Err(err).Msg("failed to reload the TLS files") })
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the TLS files: %w", err)

@@ -48,6 +48,7 @@ func Run(ctx context.Context, cfg *config.Config, log Logger, reloads <-chan *co
 		}
 		r.kahunaNode = n
 		n.background(func(ctx context.Context) { r.run(ctx, reloads) })
+		n.background(func(ctx context.Context) { n.watchCertificates(ctx, ports.certificates) })
 		return n, nil
 	})
 }

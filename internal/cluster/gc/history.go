@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,6 +56,8 @@ type History struct {
 	lastSet atomic.Pointer[retentionOverride]
 	// agreed is the argument of SetDefaultRetention, or 0.
 	agreed atomic.Int64
+	// created caches historyState.Created. It is nil until the local replica has the entry.
+	created atomic.Pointer[op.Timestamp]
 }
 
 // historyState is the stored form of History.
@@ -64,6 +67,8 @@ type historyState struct {
 	// Began is about when the cluster was created. The safe point stays 0 until it can pass that time,
 	// because a lower one would collect nothing and only refuse reads from the beginning of history.
 	Began op.Timestamp `json:"began,omitempty"`
+	// Created precedes every timestamp that a client has got from this cluster. It is 0 if a release before 1.11.0 has created the cluster.
+	Created op.Timestamp `json:"created,omitempty"`
 	// Retention is zero until it is first set.
 	Retention retentionOverride `json:"retention,omitzero"`
 }
@@ -89,6 +94,26 @@ func (h *History) local() (s historyState) {
 		s, _ = decodeHistory(entry.Value)
 	}
 	return s
+}
+
+// RecordCreation stores the timestamp that Created returns. The node that creates a cluster calls it before the cluster serves.
+func (h *History) RecordCreation(ctx context.Context) error {
+	return h.update(ctx, func(s *historyState, now op.Timestamp) error {
+		s.Created = cmp.Or(s.Created, now)
+		return nil
+	})
+}
+
+// Created returns a timestamp that precedes all those that clients have got from this cluster, or 0. It does not block.
+func (h *History) Created() op.Timestamp {
+	if created := h.created.Load(); created != nil {
+		return *created
+	}
+	s := h.local()
+	if s.Began != 0 || s.Safe != 0 {
+		h.created.Store(&s.Created)
+	}
+	return s.Created
 }
 
 // read returns the state by a linearizable read.

@@ -145,6 +145,11 @@ func (m *Manager) createCluster(ctx context.Context) error {
 	if err := m.cfg.Identity.Pin(s.Version); err != nil {
 		return err
 	}
+	if m.cfg.BeforeCreate != nil {
+		if err := m.cfg.BeforeCreate(ctx); err != nil {
+			return err
+		}
+	}
 	if _, err = m.cfg.Meta.Put(ctx, meta.StateKey, s.Encode(), 0); errors.Is(err, meta.ErrVersion) {
 		return nil // An earlier attempt with an unknown outcome succeeded.
 	}

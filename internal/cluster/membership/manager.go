@@ -63,6 +63,8 @@ type Config struct {
 	WatchesForeign bool
 	// OnJoined, if set, is called when the node first learns the ID of its cluster.
 	OnJoined func()
+	// BeforeCreate, if set, is called before the node writes the first state of a new cluster. Its error fails the attempt.
+	BeforeCreate func(context.Context) error
 
 	Identity *Identity
 	Endpoint *rpc.Endpoint

@@ -23,6 +23,10 @@ func (r *Report) NextStep() string {
 	case len(r.SecretMismatches) > 0: // It is also why nodes are down or links are broken.
 		return "Give all nodes the same cluster-secret-file, which takes effect without a restart. Restart no node until then " +
 			"(runbook: KahunaSecretsDiffer)."
+	case len(r.UnusableCertificates) > 0: // It can also be why nodes are down.
+		c := r.UnusableCertificates[0]
+		return "Replace the " + c.Setting + " of " + c.Node + ", which takes effect without a restart. Restart no node until then " +
+			"(runbook: KahunaCertificateUnusable)."
 	case unreachable != nil:
 		return "Correct the advertise-host of " + unreachable.DisplayName() + " and restart it, or open the firewall: the node is running, " +
 			"but the others cannot reach it at " + unreachable.UnreachableAt + ", which it advertises (runbook: KahunaNodeDown)."

@@ -79,6 +79,9 @@ type Report struct {
 	SecretMismatches []SecretMismatch `json:"secret_mismatches,omitempty"`
 	Replacements     []Replacement    `json:"replacements,omitempty"`
 
+	// UnusableCertificates are those of the responding nodes.
+	UnusableCertificates []UnusableCertificate `json:"unusable_certificates,omitempty"`
+
 	// Commits covers the last minute on the nodes that have responded.
 	Commits       Commits        `json:"commits"`
 	ContendedKeys []ContendedKey `json:"contended_keys,omitempty"` // most contended first; see ShowContendedKeys

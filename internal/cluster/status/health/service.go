@@ -32,6 +32,8 @@ type Deps struct {
 	// Problems describes the faults of this node that degrade the cluster. Each text continues a sentence that begins
 	// with the node's name, and says what to do.
 	Problems func() []string
+	// Certificates returns those of this node that others would refuse. It may be nil.
+	Certificates func() []UnusableCertificate
 	// Bottlenecks returns the saturated leaders of the cluster on the meta leader, and none on other nodes.
 	Bottlenecks func() []placement.Bottleneck
 	// Traffic returns the client commands since its previous call.
@@ -94,6 +96,7 @@ type summary struct {
 	Problems           []string               `json:",omitempty"`
 	Bottlenecks        []placement.Bottleneck `json:",omitempty"`
 	UnreachableCallers map[string]string      `json:",omitempty"`
+	Certificates       []UnusableCertificate  `json:",omitempty"`
 }
 
 // New returns a Service and registers its RPC handler, which must happen before the node serves.
@@ -108,6 +111,9 @@ func New(endpoint *rpc.Endpoint) *Service {
 func (s *Service) Start(deps Deps) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if deps.Certificates == nil {
+		deps.Certificates = func() []UnusableCertificate { return nil }
+	}
 	s.deps = &deps
 	s.users.add(deps.Users, deps.Clock.Mono())
 }
@@ -156,6 +162,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 	if deps != nil {
 		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
 		own.Problems, own.Bottlenecks = deps.Problems(), deps.Bottlenecks()
+		own.Certificates = deps.Certificates()
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
@@ -178,12 +185,14 @@ type findings struct {
 	problems map[string][]string
 	// secretRefusals has each node's summary.SecretRefusedBy by its ID.
 	secretRefusals map[string][]string
+	// certificates has each node's summary.Certificates by its ID.
+	certificates map[string][]UnusableCertificate
 }
 
 func (s *Service) ownFindings() findings {
-	f := findings{problems: map[string][]string{}, secretRefusals: map[string][]string{}}
+	f := findings{problems: map[string][]string{}, secretRefusals: map[string][]string{}, certificates: map[string][]UnusableCertificate{}}
 	f.add(s.deps.NodeID, &summary{
-		Foreign: s.deps.Foreign(), BrokenLinks: s.endpoint.BrokenLinks(),
+		Foreign: s.deps.Foreign(), BrokenLinks: s.endpoint.BrokenLinks(), Certificates: s.deps.Certificates(),
 		SecretRefusedBy: s.secrets.refusing(), Problems: s.deps.Problems(), Bottlenecks: s.deps.Bottlenecks(),
 	})
 	return f
@@ -197,6 +206,7 @@ func (f *findings) add(node string, other *summary) {
 	}
 	f.secretRefusals[node] = other.SecretRefusedBy
 	f.problems[node] = other.Problems
+	f.certificates[node] = other.Certificates
 }
 
 func (s *Service) reachable(node string) bool { return !s.deps.Status.Unreachable(node) }
@@ -305,7 +315,9 @@ func (s *Service) report(v *view, found findings) *Report {
 	for _, problem := range problems {
 		r.Degrade(problem)
 	}
-	v.addSecretMismatches(r, found.secretRefusals) // It comes first, because it also breaks links.
+	// These two come first, because they also break links.
+	addUnusableCertificates(r, found.certificates)
+	v.addSecretMismatches(r, found.secretRefusals)
 	v.addBrokenLinks(r, found.links)
 	for _, n := range r.Nodes {
 		for _, problem := range found.problems[n.ID] {
