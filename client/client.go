@@ -23,6 +23,8 @@ type Options struct {
 	DB          int      // the database, selected on every new connection
 	TLS         *tls.Config
 	DialTimeout time.Duration // per address, including TLS and AUTH; 0 means 2 s
+	// TLSFiles, if it is set, turns TLS on. Its CAs and its certificate replace those of TLS.
+	TLSFiles *TLSFiles
 	// GetPassword, if it is set, replaces Password, so that a running client can get a changed one. Each new
 	// connection calls it, possibly concurrently. Its error makes the server count as unreachable.
 	GetPassword func(ctx context.Context) (string, error)
@@ -277,19 +279,6 @@ func (c *Client) password(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%w: %v", errNoPassword, err) // Its kind is not the outcome of this request.
 	}
 	return password, nil
-}
-
-func (c *Client) secure(ctx context.Context, nc net.Conn) (net.Conn, error) {
-	if c.o.TLS == nil {
-		return nc, nil
-	}
-	config := c.o.TLS
-	if config.ServerName == "" {
-		config = config.Clone()
-		config.ServerName, _, _ = net.SplitHostPort(c.Addr())
-	}
-	secured := tls.Client(nc, config)
-	return secured, secured.HandshakeContext(ctx)
 }
 
 func (c *Client) authenticate(ctx context.Context, password string) error {

@@ -114,7 +114,7 @@ func (r *renewer) attempt(batch []*schedule, plan batchPlan) batchResult {
 	switch o := r.pool.o; {
 	case batch[0].check:
 		err = r.pool.onceApart(plan.addr, limit, plan.failures, exchange)
-	case o.Spread && o.TLS != nil && plan.kind != afterTimeout:
+	case o.Spread && o.usesTLS() && plan.kind != afterTimeout:
 		err = r.pool.onceReserved(plan.addr, 0, plan.fresh, afterHandshake(plan.timeout, limit, exchange))
 	default:
 		err = r.pool.onceReserved(plan.addr, limit, plan.fresh, exchange)

@@ -35,6 +35,8 @@ type request struct {
 	Password string   `json:"password"`
 	DB       int      `json:"db"`
 	CA       string   `json:"ca"` // the file of the TLS certificate to trust
+	// Key is the file of that certificate's key. With it, the client presents the certificate, and reads both for each connection.
+	Key string `json:"key"`
 }
 
 const forever = -1

@@ -3,7 +3,10 @@ package conformance
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"kahuna/client"
@@ -134,4 +137,48 @@ func (c *cluster) leader() (node int) {
 // from returns the client addresses, starting with that of a node.
 func (c *cluster) from(node int) []string {
 	return slices.Concat(c.addrs[node%3:], c.addrs[:node%3])
+}
+
+func (c *cluster) killAll() {
+	for _, s := range c.servers {
+		s.Kill()
+	}
+}
+
+// startAll starts the nodes together, because none of them is ready without a majority.
+func (c *cluster) startAll() {
+	var starting sync.WaitGroup
+	for i := range c.servers {
+		starting.Go(func() { c.start(i) })
+	}
+	starting.Wait()
+	if c.t.Failed() {
+		c.t.FailNow()
+	}
+}
+
+// backUp returns the file of a new backup.
+func (c *cluster) backUp() string {
+	file := filepath.Join(c.t.TempDir(), "backup")
+	if _, err := run("", c.binary, "backup", file, "--addr", strings.Join(c.addrs, ",")); err != nil {
+		c.t.Fatal(err)
+	}
+	return file
+}
+
+// recreate replaces the cluster with an empty one at the same addresses.
+func (c *cluster) recreate() { c.restore("") }
+
+// restore replaces the cluster with one from a backup, or with an empty one if backup is "".
+func (c *cluster) restore(backup string) {
+	c.killAll()
+	for i := range c.servers {
+		c.dirs[i] = c.t.TempDir()
+		if i == 0 && backup != "" {
+			if _, err := run("", c.binary, "restore", backup, "--data-dir", c.dirs[0], "--sequence-skip", "0"); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		c.start(i)
+	}
 }

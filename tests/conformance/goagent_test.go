@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -87,6 +88,8 @@ func (a *goAgent) execute(ctx context.Context, r request) (any, error) {
 	switch on := a.object(r.On).(type) {
 	case *client.Pool:
 		return a.onPool(ctx, on, r)
+	case func() string:
+		return on(), nil
 	case renewable:
 		return onRenewable(ctx, on, r)
 	case func() (string, error):
@@ -112,6 +115,11 @@ func optionsOf(r request) (client.Options, error) {
 	o := client.Options{Addrs: r.Addrs, User: r.User, Password: r.Password, DB: r.DB}
 	if r.CA == "" {
 		return o, nil
+	}
+	if r.Key != "" {
+		files, err := client.LoadTLSFiles(r.CA, r.CA, r.Key)
+		o.TLSFiles = files
+		return o, err
 	}
 	certificate, err := os.ReadFile(r.CA)
 	o.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
@@ -202,11 +210,36 @@ func (a *goAgent) onPool(ctx context.Context, pool *client.Pool, r request) (any
 	case "watch":
 		a.objects.Store(r.ID, pull(pool.Watch(ctx, r.Name, r.Since), formatCommit))
 		return "", nil
+	case "mirror":
+		describe, err := openMirror(ctx, pool, r.Name)
+		a.objects.Store(r.ID, describe)
+		return "", err
 	case "observe":
 		a.objects.Store(r.ID, pull(pool.Election(r.Name, 0).Observe(ctx), func(l client.Leader) string { return l.Value }))
 		return "", nil
 	}
 	return nil, fmt.Errorf("unknown operation %q", r.Op)
+}
+
+// openMirror returns a function that describes a mirror: its age in milliseconds, and a line for each state that it has had.
+func openMirror(ctx context.Context, pool *client.Pool, prefix string) (describe func() string, err error) {
+	var mu sync.Mutex
+	var states []string
+	mirror, err := pool.Mirror(ctx, prefix, func(m *client.Mirror) {
+		var keys []string
+		for _, kv := range m.List() {
+			keys = append(keys, strings.TrimPrefix(kv.Key, prefix)+"="+cmp.Or(kv.Value, "?"))
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		states = append(states, strings.Join(keys, " "))
+	})
+	return func() string {
+		age := mirror.Age().Milliseconds() + 1
+		mu.Lock()
+		defer mu.Unlock()
+		return fmt.Sprint(age, "\n", strings.Join(states, "\n"))
+	}, err
 }
 
 func onRenewable(ctx context.Context, on renewable, r request) (any, error) {

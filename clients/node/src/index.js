@@ -4,6 +4,7 @@
 import { Election } from "./election.js";
 import { Keys } from "./keys.js";
 import { checkLabel, Lock } from "./locks.js";
+import { Mirror } from "./mirror.js";
 import { Pool } from "./pool.js";
 import { adoptLease, checkTtl, grantLease } from "./renewal.js";
 import { Renewer } from "./renewer.js";
@@ -15,6 +16,7 @@ import { WatchMux } from "./watchmux.js";
 export * from "./errors.js";
 export { Election, Leadership } from "./election.js";
 export { Hold, Lock } from "./locks.js";
+export { Mirror } from "./mirror.js";
 export { Lease } from "./renewal.js";
 export { Sequence } from "./sequence.js";
 export { Transaction } from "./transaction.js";
@@ -43,7 +45,7 @@ export class Client extends Keys {
    * @param {Address | Address[]} [addresses]
    * @param {import("./connection.js").Settings & {timeoutMs?: number, label?: string, spread?: boolean}} [options] Those of
    * ioredis, such as username, password, db and tls. password can be a function, which each new connection
-   * calls. A request is retried for timeoutMs, by default 10 s. label names this client in the owners of its
+   * calls. tlsFiles names PEM files that each new connection reads. A request is retried for timeoutMs, by default 10 s. label names this client in the owners of its
    * locks, unless a lock or election has its own. With spread, the client tries the addresses and a host name's
    * IP addresses in a random order.
    */
@@ -125,6 +127,18 @@ export class Client extends Keys {
    */
   sequence(name) {
     return new Sequence(this.#pool, name);
+  }
+
+  /**
+   * Returns a local copy of the keys with a prefix, once it has listed them. signal aborts only this call. onChange is called
+   * with the mirror after each listing and each commit, the first time before the promise is resolved.
+   * @param {string} prefix
+   * @param {{onChange?: (mirror: Mirror) => unknown, signal?: AbortSignal}} [options]
+   * @returns {Promise<Mirror>}
+   */
+  async mirror(prefix, options = {}) {
+    checkOptions(options, "onChange", "signal");
+    return Mirror.open(new Mirror(this, this.#pool, prefix, options.onChange), options.signal);
   }
 
   /**

@@ -44,9 +44,11 @@ async function execute(r) {
   if (r.cancellable) controllers.set(r.id, new AbortController());
   const signal = controllers.get(r.id)?.signal;
   switch (r.op) {
-    case "connect":
-      keep(new Client(r.addrs, { username: r.user, password: r.password, db: r.db, tls: r.ca ? { ca: readFileSync(r.ca) } : undefined }));
+    case "connect": {
+      const tls = r.key ? { tlsFiles: { ca: r.ca, cert: r.ca, key: r.key } } : { tls: r.ca ? { ca: readFileSync(r.ca) } : undefined };
+      keep(new Client(r.addrs, { username: r.user, password: r.password, db: r.db, ...tls }));
       return "";
+    }
     case "close":
       return on.close();
     case "cancel":
@@ -92,6 +94,14 @@ async function execute(r) {
     case "watch":
       keep(on.watch(r.name, { since: BigInt(r.since) }));
       return "";
+    case "mirror": {
+      const states = [];
+      const onChange = (mirror) => states.push(mirror.entries().map((e) => `${e.key.slice(r.name.length)}=${e.value ?? "?"}`).join(" "));
+      keep({ mirror: await on.mirror(r.name, { onChange }), states });
+      return "";
+    }
+    case "mirrored":
+      return [Math.ceil(on.mirror.ageMs), ...on.states].join("\n");
     case "observe":
       keep(on.election(r.name).observe());
       return "";

@@ -59,6 +59,8 @@ async def execute(r):
             options = {"username": r["user"] or None, "password": r["password"] or None, "db": r["db"]}
             if r["ca"]:
                 options |= {"ssl": True, "ssl_ca_certs": r["ca"]}
+            if r["key"]:
+                options |= {"ssl_certfile": r["ca"], "ssl_keyfile": r["key"]}
             await keep(r, (kahuna.aio if ASYNC else kahuna).Client(r["addrs"], **options))
         case "close":
             await result(on.close())
@@ -104,6 +106,15 @@ async def execute(r):
             return " ".join([str(snapshot.timestamp), *(f"{e.key}={e.text}" for e in snapshot.entries)])
         case "watch":
             await keep(r, on.watch(name, since=int(r["since"])))
+        case "mirror":
+            states = []
+
+            def record(mirror):
+                states.append(" ".join(f"{e.key[len(name) :]}={e.text if e.value else '?'}" for e in mirror.entries()))
+
+            objects[r["id"]] = (await result(on.mirror(name, on_change=record)), states)
+        case "mirrored":
+            return "\n".join([str(int(on[0].age * 1000) + 1), *on[1]])
         case "observe":
             await keep(r, on.election(name).observe())
         case "pull":

@@ -1,10 +1,10 @@
-"""Locks, leases, elections, watches, sequences and transactions for Kahuna.
+"""Locks, leases, elections, watches, mirrors, sequences and transactions for Kahuna.
 
 Client is for threads, and kahuna.aio.Client has the same methods for asyncio. Times are in seconds.
 """
 
 from . import aio
-from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, RWLock, Sequence, Transaction
+from ._blocking import Client, Election, Hold, Leadership, Lease, Lock, Mirror, RWLock, Sequence, Transaction
 from ._keys import Change, Commit, Entry, Fence, Snapshot
 from ._lifetime import Cancellation
 from ._owners import Holder, Waiter
@@ -43,6 +43,7 @@ __all__ = [
     "Lock",
     "LockHeldError",
     "LostError",
+    "Mirror",
     "RWLock",
     "Sequence",
     "ServerError",

@@ -258,6 +258,45 @@ class Transaction:
         return run_blocking(self._core.call(command, *args))
 
 
+class Mirror:
+    """A local copy of the keys with a prefix, which changes one whole commit at a time.
+
+    Reads never wait for a server. The mirror lists the keys again whenever it cannot follow their changes: after it has
+    fallen behind the history, and after the cluster was restored or recreated.
+    """
+
+    def __init__(self, core: aio.Mirror) -> None:
+        self._core = core
+
+    def get(self, key: str) -> Entry | None:
+        """Return a key as snapshot does, or None if it does not exist."""
+        return self._core.get(key)
+
+    def entries(self) -> list[Entry]:
+        """Return all keys in order. Unlike several calls of get, it never mixes two commits."""
+        return self._core.entries()
+
+    @property
+    def age(self) -> float:
+        """The seconds since a server last confirmed that the copy is current. The copy has every older change."""
+        return self._core.age
+
+    @property
+    def error(self) -> KahunaError | None:
+        """The last error since that confirmation, or None."""
+        return self._core.error
+
+    def close(self) -> None:
+        """Stop following the keys. The copy stays readable."""
+        self._core.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
 class _ThreadClient(aio.Client):
     _runtime = ThreadRuntime
 
@@ -378,6 +417,15 @@ class Client:
         return _iterate(
             self._core.watch(prefix, since=since, exact=exact, keys_only=keys_only, meta=meta, cancel=cancel)
         )
+
+    def mirror(self, prefix: str, *, on_change: Callable[[Mirror], object] | None = None) -> Mirror:
+        """Return a local copy of the keys with a prefix, once it has listed them.
+
+        on_change is called with the mirror after each listing and each commit. The first call precedes the return, and
+        the others come from another thread. The copy does not change during a call.
+        """
+        callback = None if on_change is None else lambda core: on_change(Mirror(core))
+        return Mirror(run_blocking(self._core.mirror(prefix, on_change=callback)))
 
     def transaction[T](
         self,
