@@ -65,7 +65,7 @@ func TestDocumentedEquivalents(t *testing.T) {
 		case "Watch":
 			command += " --count 1"
 		case "Run a command on changes":
-			job = "echo job ran; cat; kill $PPID"
+			job = "echo job ran; cat; kill $PPID; exec sleep 600"
 			command += " || [ $? = 143 ]"
 		case "Register an instance":
 			job = "until kahuna kv get svc/web/1 >/dev/null 2>&1; do sleep 0.05; done; kahuna kv list svc/"

@@ -73,6 +73,18 @@ func TestLeaseCheck(t *testing.T) {
 		r.setHealth(true, 2)
 		r.terminate("0")
 	})
+	t.Run("lost lease", func(t *testing.T) {
+		r := startChecked(t, s, "lost", "--ttl", "6s", "--drain", "0")
+		if r.lease != "" {
+			t.Errorf("the command got the lease %s", r.lease)
+		}
+		r.setHealth(true, 2)
+		do(t, r.c, "DEL", "lost/a")
+		r.setHealth(true, 2)
+		do(t, r.c, "LEASE", "REVOKE", do(t, r.c, "KGET", "lost/a", "META").Field("lease").String())
+		r.setHealth(true, 2)
+		r.terminate("0")
+	})
 	t.Run("moved key", func(t *testing.T) {
 		r := startChecked(t, s, "moved")
 		r.setHealth(true, 2)
@@ -82,7 +94,7 @@ func TestLeaseCheck(t *testing.T) {
 		expect(t, r.c, `$"other"`, "GET", "moved/a")
 	})
 	t.Run("handover", func(t *testing.T) {
-		first := startChecked(t, s, "handover", "--ttl", "1h")
+		first := startChecked(t, s, "handover", "--ttl", "1h", "--on-lost", "term")
 		first.setHealth(true, 2)
 		second := startChecked(t, s, "handover", "--id", first.lease)
 		expect(t, first.c, "0", "EXISTS", "handover/a", "handover/b")
@@ -91,7 +103,7 @@ func TestLeaseCheck(t *testing.T) {
 		second.terminate("0")
 	})
 	t.Run("hung check delays no renewal", func(t *testing.T) {
-		prints(t, s, "", 0, "lease", "--ttl", "6s", "--grace", "0", "--key", "hung=v", "--check", "sleep 600", "--check-timeout", "1h", "--", "sleep", "7")
+		prints(t, s, "", 0, "lease", "--ttl", "6s", "--grace", "0", "--on-lost", "term", "--key", "hung=v", "--check", "sleep 600", "--check-timeout", "1h", "--", "sleep", "7")
 	})
 	t.Run("refused key", func(t *testing.T) {
 		prints(t, s, "", 65, "lease", "--key", strings.Repeat("k", 9000)+"=v", "--check", "true", "--", "echo", "started")

@@ -113,11 +113,13 @@ func unexpectedArgument(c *cli.Context, arg string) error {
 	return usage(fmt.Errorf("unexpected argument %q; %s", text.HideCredentials(arg), seeHelp(c)))
 }
 
+const durationHint = "a duration needs a unit of at most an hour, as in 500ms, 15s, 10m or 48h"
+
 // usageError reports an unknown flag or an invalid flag value.
 func usageError(c *cli.Context, err error, _ bool) error {
 	for _, f := range c.Command.Flags {
 		if _, time := f.(*cli.DurationFlag); time && strings.Contains(err.Error(), " for flag -"+f.Names()[0]+": ") {
-			err = fmt.Errorf("%w: a duration needs a unit, as in 500ms, 15s or 10m", err)
+			err = fmt.Errorf("%w: %s", err, durationHint)
 		}
 	}
 	if name, undefined := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); undefined {

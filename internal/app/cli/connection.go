@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -124,7 +121,10 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 	if err != nil || o.DB < 0 {
 		return o, usage(fmt.Errorf("--db: %q is not a database number", db))
 	}
-	o.TLS, err = c.tlsConfig(url.tls)
+	usesTLS, err := c.boolOption("tls")
+	if err == nil {
+		err = c.setTLS(&o, "", usesTLS || url.tls)
+	}
 	if err != nil {
 		return o, usage(err)
 	}
@@ -148,7 +148,7 @@ func (c *invocation) baseOptions() (o client.Options, err error) {
 // inheritsOwnAddress reports whether kahuna lock or kahuna lease has passed on addrs, and that is the address of
 // ownServer(more...).
 func (c *invocation) inheritsOwnAddress(addrs []string, more ...string) bool {
-	nested := c.getenv("KAHUNA_LOCK_TOKEN") != "" || c.getenv("KAHUNA_LEASE_ID") != ""
+	nested := cmp.Or(c.getenv("KAHUNA_LOCK_TOKEN"), c.getenv("KAHUNA_LEASE_ID"), c.getenv("KAHUNA_LEASE_TTL_MS")) != ""
 	if !nested || c.IsSet("addr") {
 		return false
 	}
@@ -254,43 +254,6 @@ func (c *invocation) credentials(url access) (user, password string, err error) 
 	return user, password, nil
 }
 
-// tlsConfig returns nil if TLS is off.
-func (c *invocation) tlsConfig(byURL bool) (*tls.Config, error) {
-	on, err := c.boolOption("tls")
-	if err != nil {
-		return nil, err
-	}
-	return c.loadTLS("", on || byURL)
-}
-
-// loadTLS reads the files of the TLS flags with a prefix. It returns nil if there are none and on is
-// false.
-func (c *invocation) loadTLS(prefix string, on bool) (*tls.Config, error) {
-	ca, cert, key := c.option(prefix+"tls-ca"), c.option(prefix+"tls-cert"), c.option(prefix+"tls-key")
-	if !on && ca == "" && cert == "" {
-		return nil, nil
-	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca != "" {
-		pem, err := os.ReadFile(ca)
-		if err != nil {
-			return nil, fmt.Errorf("--%stls-ca: %w", prefix, err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--%stls-ca: %s contains no PEM certificate", prefix, ca)
-		}
-	}
-	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, cmp.Or(key, cert))
-		if err != nil {
-			return nil, fmt.Errorf("--%stls-cert: %w", prefix, err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
-}
-
 // ownServer returns the listeners' settings of the server that shares this environment. It ignores
 // the other variables, so that an invalid one does not affect a client. It also reads the settings
 // that more names.
@@ -321,23 +284,6 @@ func (c *invocation) readOnce(path string) ([]byte, error) {
 		c.files.Store(path, content)
 	}
 	return content, err
-}
-
-// ownTLS returns the TLS configuration for reaching the server with the settings own, as a health
-// check does. The server must present exactly the certificate in its settings, regardless of host
-// name.
-func ownTLS(own *config.Config) (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(own.TLSCertFile, own.TLSKeyFile)
-	if err != nil {
-		return nil, fmt.Errorf("KAHUNA_TLS_CERT_FILE and KAHUNA_TLS_KEY_FILE: %w", err)
-	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true,
-		VerifyConnection: func(s tls.ConnectionState) error { // replaces the skipped verification
-			if !bytes.Equal(s.PeerCertificates[0].Raw, pair.Certificate[0]) {
-				return errors.New("the server presented another certificate than the one in KAHUNA_TLS_CERT_FILE")
-			}
-			return nil
-		}}, nil
 }
 
 // reachable returns the address at which a local client reaches a server that listens on addr.

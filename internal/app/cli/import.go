@@ -126,7 +126,7 @@ func sourceOptions(c *invocation, url string) (o client.Options, named bool, err
 	if o.Password == "" {
 		o.User, o.Password = "", a.user // as in redis-cli, redis://WORD@HOST gives a password
 	}
-	o.TLS, err = c.loadTLS("source-", a.tls)
+	err = c.setTLS(&o, "source-", a.tls)
 	return o, a.db != "", err
 }
 

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +23,8 @@ const (
 	rerunPauseFirst, rerunPauseMax = time.Second, time.Minute
 	// outagePause separates two requests during an outage, each of which also retries by itself.
 	outagePause = 100 * time.Millisecond
+	// settleFactor is how many times --settle a change waits at most for a quiet time.
+	settleFactor = 4
 )
 
 // commandWatch is kv watch with a command. It lists all prefixes at one timestamp, runs the command, and waits for a
@@ -34,10 +38,23 @@ type commandWatch struct {
 	failed  chan error
 	// stalled counts the requests that wait for the end of an outage.
 	stalled atomic.Int32
+	// firstChange and lastChange are when the watch has learned of changes that the last listing lacks. firstChange is zero without one.
+	firstChange, lastChange time.Time
 }
 
+// runInput is an unlinked file with a listing. Unlike a pipe, a file does not end early if this process is killed, and
+// the command need not read it.
+type runInput struct {
+	*os.File
+	// digest covers the keys and values. It leaves out the revisions, which also change with a write of the same value.
+	digest []byte
+}
+
+// runFunc runs the command once, and stops it if ctx ends. failure describes a failed run, and final is an error that ends the watch.
+type runFunc func(ctx context.Context, input *os.File) (failure, final error)
+
 // watchWithCommand calls run with each listing of the prefixes in c.args, until a permanent error or a final one of run.
-func watchWithCommand(c *session, run func(input *os.File) (failure, final error)) error {
+func watchWithCommand(c *session, run runFunc) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -49,21 +66,27 @@ func watchWithCommand(c *session, run func(input *os.File) (failure, final error
 			readers.Go(func() { w.failed <- w.readFeed(prefix) })
 		}
 	})
+	var applied []byte // the digest of the last run's input, or nil if that run has failed
 	for pauses := backoff.New(rerunPauseFirst, rerunPauseMax); ; {
 		input, err := w.listing()
 		if err != nil {
 			return err
 		}
 		startReaders()
-		failure, err := run(input)
+		var failure error
+		if !bytes.Equal(input.digest, applied) {
+			failure, err = w.supervise(run, input.File)
+		}
 		input.Close()
 		if err != nil {
 			return err
 		}
 		var rerun <-chan time.Time
 		if failure == nil {
+			applied = input.digest
 			pauses.Reset()
 		} else {
+			applied = nil
 			pause := pauses.Next()
 			printError(c.log, fmt.Errorf("%w; it runs again after the next change, or in %v", failure, pause))
 			rerun = time.After(pause)
@@ -74,18 +97,69 @@ func watchWithCommand(c *session, run func(input *os.File) (failure, final error
 	}
 }
 
-// awaitChange waits for a change that the last listing lacks, or for rerun.
+// supervise calls run, and stops it once it has delayed a change for --run-timeout. A run that delays nothing may take any time.
+func (w *commandWatch) supervise(run runFunc, input *os.File) (failure, final error) {
+	ctx, cancel := context.WithCancelCause(w.ctx)
+	defer cancel(nil)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		failure, final = run(ctx, input)
+	}()
+	timeout := w.Duration("run-timeout")
+	var overdue <-chan time.Time
+	for changed := w.changed; ; {
+		select {
+		case <-done:
+			return failure, final
+		case timestamp := <-changed:
+			if w.noteChange(timestamp) && timeout > 0 {
+				overdue = time.After(timeout)
+			}
+			if !w.firstChange.IsZero() {
+				changed = nil // The readers pause, because the next listing covers the later changes.
+			}
+		case <-overdue:
+			cancel(fmt.Errorf("the run has delayed a change for --run-timeout of %v", timeout))
+		}
+	}
+}
+
+// noteChange records a change, and reports whether the last listing lacks it.
+func (w *commandWatch) noteChange(timestamp int64) bool {
+	if timestamp <= w.listedAt.Load() {
+		return false
+	}
+	w.lastChange = time.Now()
+	if w.firstChange.IsZero() {
+		w.firstChange = w.lastChange
+	}
+	return true
+}
+
+// awaitChange waits until the changes that the last listing lacks have settled. Without such a change, it waits for rerun.
 func (w *commandWatch) awaitChange(rerun <-chan time.Time) error {
-	for {
+	settle := w.Duration("settle")
+	if !w.firstChange.IsZero() { // It came during the run, which has kept the readers from reporting later ones.
+		w.lastChange = time.Now()
+	}
+	for due := rerun; ; {
+		if !w.firstChange.IsZero() {
+			left := min(time.Until(w.lastChange.Add(settle)), time.Until(w.firstChange.Add(settleFactor*settle)))
+			if left <= 0 {
+				w.firstChange = time.Time{}
+				return nil
+			}
+			due = time.After(left)
+		}
 		select {
 		case err := <-w.failed:
 			return err
-		case <-rerun:
+		case <-due:
+			w.firstChange = time.Time{}
 			return nil
 		case timestamp := <-w.changed:
-			if timestamp > w.listedAt.Load() {
-				return nil
-			}
+			w.noteChange(timestamp)
 		}
 	}
 }
@@ -145,11 +219,11 @@ func (w *commandWatch) outlast(request func(retry bool) error) error {
 
 // listing calls list until it succeeds. The history lacks a NOREV value that is replaced during a listing, so listing
 // gives up if that happens in every attempt for --timeout, and in at least three.
-func (w *commandWatch) listing() (file *os.File, err error) {
+func (w *commandWatch) listing() (input runInput, err error) {
 	err = w.outlast(func(bool) (err error) {
 		began := time.Now()
 		for attempts := 1; ; attempts++ {
-			file, err = w.list()
+			input, err = w.list()
 			if !errors.Is(err, client.ErrCollected) {
 				return err
 			}
@@ -158,31 +232,40 @@ func (w *commandWatch) listing() (file *os.File, err error) {
 			}
 		}
 	})
-	return file, err
+	return input, err
 }
 
-// list returns an unlinked file with the present keys of all prefixes. Unlike a pipe, a file does not end early if
-// this process is killed, and the command need not read it.
-func (w *commandWatch) list() (*os.File, error) {
+// list returns the present keys of all prefixes.
+func (w *commandWatch) list() (runInput, error) {
 	now, err := w.timestamp()
 	if err != nil {
-		return nil, err
+		return runInput{}, err
 	}
 	file, err := os.CreateTemp("", "kahuna-watch-")
 	if err != nil {
-		return nil, fmt.Errorf("cannot store the command's input; set TMPDIR to a writable directory: %w", err)
+		return runInput{}, fmt.Errorf("cannot store the command's input; set TMPDIR to a writable directory: %w", err)
 	}
+	digest := sha256.New()
 	err = os.Remove(file.Name())
 	for i := 0; err == nil && i < len(w.args); i++ {
-		err = listPrefix(w.session, file, w.args[i], strconv.FormatUint(uint64(now), 10))
+		err = listPrefix(w.session, file, w.args[i], strconv.FormatUint(uint64(now), 10), func(entry *client.Reply) { addToDigest(digest, entry) })
 	}
 	if err == nil {
 		_, err = file.Seek(0, io.SeekStart)
 	}
 	if err != nil {
 		file.Close()
-		return nil, err
+		return runInput{}, err
 	}
 	w.listedAt.Store(int64(now))
-	return file, nil
+	return runInput{file, digest.Sum(nil)}, nil
+}
+
+// addToDigest writes the key and the value of an entry of KPREFIX. Only the revision shows the change of a collection that is too large to list.
+func addToDigest(digest io.Writer, entry *client.Reply) {
+	key, value, revision := entry.Parts[0].Text, &entry.Parts[1], entry.Parts[2].Int
+	if !value.Nil() {
+		revision = 0
+	}
+	fmt.Fprintf(digest, "%q %d %c %q\n", key, revision, value.Kind, texts(value))
 }

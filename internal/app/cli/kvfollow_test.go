@@ -27,11 +27,16 @@ import (
 
 const collectedReply = "-ERR the history was collected"
 
+// touched ends a key that appears only in the feed, like the change of an expiry time.
+const touched = "-touched"
+
 // feedServer is a server in memory whose keys are written once. The key at index i has the timestamp i+2.
 type feedServer struct {
 	mu       sync.Mutex
 	keys     []string
 	requests int
+	// revision is that of every key in a listing, less 1.
+	revision int
 	// refuse returns the error reply to a request, or "".
 	refuse func(request string) string
 	// written is closed and replaced at each write.
@@ -78,8 +83,8 @@ func (s *feedServer) reply(words []string) (string, <-chan struct{}) {
 		at, _ := strconv.Atoi(words[3])
 		entries := ""
 		for _, key := range s.keys[:at-1] {
-			if strings.HasPrefix(key, words[1]) {
-				entries += "\r\n*3\r\n+" + key + "\r\n+v\r\n:1"
+			if strings.HasPrefix(key, words[1]) && !strings.HasSuffix(key, touched) {
+				entries += "\r\n*3\r\n+" + key + fmt.Sprint("\r\n+v\r\n:", s.revision+1)
 			}
 		}
 		return fmt.Sprintf("*2\r\n$-1\r\n*%d%s", strings.Count(entries, "*"), entries), nil
@@ -165,14 +170,14 @@ func (w *watchTest) start(watch func(*session) error) {
 
 func (w *watchTest) startWithCommand() {
 	w.start(func(c *session) error {
-		return watchWithCommand(c, func(input *os.File) (failure, final error) {
+		return watchWithCommand(c, func(ctx context.Context, input *os.File) (failure, final error) {
 			content, _ := io.ReadAll(input)
 			w.inputs <- string(content)
 			select {
 			case failure = <-w.results:
 				return failure, nil
-			case <-c.ctx.Done():
-				return nil, c.ctx.Err()
+			case <-ctx.Done():
+				return context.Cause(ctx), c.ctx.Err()
 			}
 		})
 	})
@@ -370,4 +375,86 @@ func TestWatchPrintsWhereToResume(t *testing.T) {
 			w.ends(map[string]int{clusterDown: exit.Unavailable, collectedReply: exit.Refused}[c.reply], c.want)
 		})
 	}
+}
+
+func TestWatchSkipsEqualInput(t *testing.T) {
+	watchCase(t, "equal values", "a/", func(w *watchTest) {
+		w.write("a/1")
+		w.startWithCommand()
+		w.ran(0, "a/1")
+		w.mu.Lock()
+		w.revision++
+		w.mu.Unlock()
+		w.write("a/1" + touched)
+		w.idle(time.Hour)
+	})
+	watchCase(t, "after a failure", "a/", func(w *watchTest) {
+		w.startWithCommand()
+		w.ran(0)
+		w.write("a/1")
+		w.running(0, "a/1")
+		w.mu.Lock()
+		w.keys[0] += touched // The key is deleted, but the failed run may have applied it.
+		w.mu.Unlock()
+		w.results <- errors.New("failed")
+		w.ran(rerunPauseFirst)
+	})
+}
+
+func TestDigestCoversWhatTheInputShows(t *testing.T) {
+	digest := func(value client.Reply, revision int64) string {
+		var b strings.Builder
+		addToDigest(&b, &client.Reply{Parts: []client.Reply{{Text: "k"}, value, {Int: revision}}})
+		return b.String()
+	}
+	a, b, tooLarge := client.Reply{Kind: '$', Text: "a"}, client.Reply{Kind: '$', Text: "b"}, client.Reply{Kind: '_'}
+	all := []string{digest(a, 1), digest(b, 1), digest(client.Reply{Kind: '*', Parts: []client.Reply{a}}, 1), digest(tooLarge, 1), digest(tooLarge, 2)}
+	if slices.Sort(all); len(slices.Compact(slices.Clone(all))) != len(all) {
+		t.Errorf("the digests are %q", all)
+	}
+}
+
+func TestWatchStopsARunThatDelaysAChange(t *testing.T) {
+	watchCase(t, "hung run", "a/", func(w *watchTest) {
+		w.startWithCommand()
+		w.running(0)
+		w.idle(time.Hour) // It delays nothing.
+		w.write("a/1")
+		w.idle(time.Minute - time.Second)
+		w.write("a/2")
+		w.ran(time.Second, "a/1", "a/2")
+		if want := "the run has delayed a change for --run-timeout of 1m0s"; !strings.Contains(w.log.String(), want) {
+			w.t.Errorf("logged %q, want %q", w.log.String(), want)
+		}
+	})
+	watchCase(t, "no limit", "--run-timeout 0 a/", func(w *watchTest) {
+		w.startWithCommand()
+		w.running(0)
+		w.write("a/1")
+		w.idle(time.Hour)
+		w.results <- nil
+		w.ran(0, "a/1")
+	})
+}
+
+func TestWatchSettles(t *testing.T) {
+	watchCase(t, "quiet time", "--settle 2s a/", func(w *watchTest) {
+		w.startWithCommand()
+		w.ran(0)
+		w.write("a/1")
+		w.idle(1900 * time.Millisecond)
+		w.write("a/2")
+		w.idle(1900 * time.Millisecond)
+		w.ran(100*time.Millisecond, "a/1", "a/2")
+	})
+	watchCase(t, "steady changes", "--settle 2s a/", func(w *watchTest) {
+		w.startWithCommand()
+		w.ran(0)
+		keys := slices.Repeat([]string{"a/1"}, 8)
+		for _, key := range keys {
+			w.write(key)
+			w.idle(999 * time.Millisecond)
+		}
+		w.ran(8*time.Millisecond, keys...)
+	})
 }

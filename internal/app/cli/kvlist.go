@@ -35,11 +35,11 @@ func kvList(c *session) error {
 	if err != nil {
 		return err
 	}
-	return listPrefix(c, c.out, strings.Join(c.args, ""), at)
+	return listPrefix(c, c.out, strings.Join(c.args, ""), at, func(*client.Reply) {})
 }
 
-// listPrefix writes the output of kv list for a prefix and a time to w.
-func listPrefix(c *session, w io.Writer, prefix, at string) error {
+// listPrefix writes the output of kv list for a prefix and a time to w. Without --separator, it passes each entry to printed.
+func listPrefix(c *session, w io.Writer, prefix, at string, printed func(entry *client.Reply)) error {
 	direct, out, escape := c.out, bufio.NewWriter(w), escaperFor(w)
 	c.out = out
 	defer func() { c.out = direct }()
@@ -48,7 +48,13 @@ func listPrefix(c *session, w io.Writer, prefix, at string) error {
 	}
 	call := []string{"KPREFIX", prefix, "ASOF", at, "LIMIT", strconv.Itoa(listPageKeys)}
 	call = c.appendOption(call, "KEYSONLY", "keys-only")
-	return printPages(c, out, call, func(entry *client.Reply) error { return printEntry(c, escape, entry) })
+	return printPages(c, out, call, func(entry *client.Reply) error {
+		err := printEntry(c, escape, entry)
+		if err == nil {
+			printed(entry)
+		}
+		return err
+	})
 }
 
 // printLevel prints the keys and folders directly below a prefix, and flushes out after each page.

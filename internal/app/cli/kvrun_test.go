@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"kahuna/internal/app/exit"
 	"kahuna/internal/base/testutil/nettest"
@@ -78,13 +79,47 @@ func TestWatchRunsACommand(t *testing.T) {
 		p.prints("run\nkahuna: the command has failed: exit status 3; it runs again after the next change, or in 1s\n")
 	})
 	t.Run("killed watch", func(t *testing.T) {
-		s := kvServer{t, s.addr}
-		p := s.watch("big/1", "(echo ready; read _ <&3; wc -c | tr -d ' '); exit")
+		p := kvServer{t, s.addr}.watch("none/", "(echo ready; read _ <&3; echo survived); exit")
 		p.prints("ready\n")
 		p.Process.Kill()
-		p.Process.Wait()
-		fmt.Fprintln(p.proceed)
-		p.prints(fmt.Sprintln(len(s.output("kv list --json big/1")) + 1))
+		if rest, err := io.ReadAll(p.out); err != nil || len(rest) > 0 { // The output ends with the last process.
+			t.Errorf("the run printed %q, %v", rest, err)
+		}
+	})
+	t.Run("hung run", func(t *testing.T) {
+		s := kvServer{t, s.addr}
+		p := s.watch("--run-timeout 10ms hung/", "exec 2>/dev/null; grep -c . || { setsid cat <&3 & cat <&3; }")
+		p.prints("0\n")
+		s.output("kv set hung/1 v")
+		const cause = "the run has delayed a change for --run-timeout of 10ms"
+		p.prints("kahuna: " + cause + "; stopping the command\nkahuna: the command was stopped: " + cause + "\n" +
+			"kahuna: the command has failed: exit status 74; it runs again after the next change, or in 1s\n1\n")
+	})
+	t.Run("daemons of earlier runs", func(t *testing.T) {
+		s := kvServer{t, s.addr}
+		p := s.watch("daemons/", "(read _ <&3) & echo $!")
+		var daemons [3]int
+		for i := range daemons {
+			fmt.Fscanln(p.out, &daemons[i])
+			s.output(fmt.Sprint("kv set daemons/", i, " v"))
+		}
+		p.out.ReadString('\n')
+		for _, pid := range daemons {
+			if pid == 0 || syscall.Kill(pid, syscall.SIGKILL) != nil {
+				t.Fatalf("the daemon %d has not outlived its run", pid)
+			}
+			for deadline := time.Now().Add(testTimeout / 8); syscall.Kill(pid, 0) == nil; time.Sleep(time.Millisecond) {
+				if time.Now().After(deadline) {
+					t.Fatalf("the daemon %d remains a zombie", pid)
+				}
+			}
+		}
+	})
+	t.Run("the command signals its parent", func(t *testing.T) {
+		p := kvServer{t, s.addr}.watch("none/", "kill $PPID; cat <&3")
+		if p.Wait(); p.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+			t.Errorf("the watch has ended with %v", p.ProcessState)
+		}
 	})
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(signal.String(), func(t *testing.T) {
@@ -104,7 +139,12 @@ func TestWatchRunsACommand(t *testing.T) {
 	script := tempFile(t, "#!/no/such/interpreter\n")
 	s.expect("kv watch b/ -- "+script, exit.CannotRun, "", "permission denied")
 	os.Chmod(script, 0o700)
-	s.expect("kv watch b/ -- "+script, exit.NotFound, "", "cannot run the command")
+	// The job runner reaps all children of its process, so it must not run in that of the tests.
+	unstartable := exec.Command(os.Args[0], "kv", "watch", "--addr", s.addr, "b/", "--", script)
+	unstartable.Env = append(os.Environ(), asProgram+"=1")
+	if out, _ := unstartable.CombinedOutput(); unstartable.ProcessState.ExitCode() != exit.NotFound || !strings.Contains(string(out), "cannot run the command") {
+		t.Errorf("without its interpreter: %v, %q", unstartable.ProcessState, out)
+	}
 	s.expect("kv watch b/ --user nobody --password wrong -- true", exit.NoPermission, "", "WRONGPASS")
 	for _, prefix := range []string{"-- -a/", "b/hash --"} {
 		if got := s.output("kv watch --count 1 --keys-only --since " + since + " " + prefix); !strings.Contains(got, strings.Trim(prefix, "- ")) {
@@ -118,6 +158,8 @@ func TestWatchChecksItsCommandLineFirst(t *testing.T) {
 	for _, flag := range []string{"--since=-1m", "--count=1", "--initial", "--exact", "--keys-only", "--meta"} {
 		s.expect("kv watch a/ "+flag+" -- no-such-command", exit.Usage, "", "cannot be used with a command")
 	}
+	s.expect("kv watch a/ --settle 1s", exit.Usage, "", "--settle needs a command")
+	s.expect("kv watch a/ --run-timeout -1s -- true", exit.Usage, "", "--run-timeout must not be negative")
 	s.expect("kv watch a/ b/", exit.Usage, "", `unexpected argument "b/"`)
 	s.expect("kv watch", exit.Usage, "", "is missing")
 	s.expect("kv watch a/ -- no-such-command", exit.NotFound, "", "cannot run the command")

@@ -29,7 +29,8 @@ const watchDescription = `Each change is a line with its timestamp, revision, ke
 
 With COMMAND, the watch takes several prefixes and outlasts outages. It runs COMMAND at the start and after changes,
 one run at a time. COMMAND's standard input is the output of kv list --json for each prefix, at one timestamp.
-A failed run is repeated. The exit code is 126 or 127 if COMMAND cannot be started.
+A failed run is repeated. COMMAND does not run if the keys and values are those of its last successful run.
+A run that delays a change for --run-timeout gets SIGTERM, and SIGKILL 5s later. The exit code is 126 or 127 if COMMAND cannot be started.
 
 `
 
@@ -41,6 +42,8 @@ func kvWatchCommand() *cli.Command {
 		&cli.BoolFlag{Name: "exact", Usage: "watch only the key named PREFIX"},
 		&cli.BoolFlag{Name: "keys-only", Usage: "omit the values; with --meta, a deletion still differs from a write"},
 		&cli.BoolFlag{Name: "meta", Usage: "print the event (set, delete, expiry or lease) before the value; with --json, also the previous value"},
+		&cli.DurationFlag{Name: "run-timeout", Usage: "stop a run of COMMAND that has delayed a change for this long; 0 never stops one", Value: time.Minute},
+		&cli.DurationFlag{Name: "settle", Usage: fmt.Sprintf("run COMMAND once the keys have not changed for this long, but wait at most %d times as long", settleFactor), DefaultText: "at once"},
 		timeoutFlag(), jsonFlag()}
 	command := clientCommand("watch", "PREFIX | PREFIX... -- COMMAND [ARGUMENT...]", "print each change under a prefix, or run a command after changes",
 		append(flags, clientFlags()...), func(c *invocation) error {
@@ -50,6 +53,9 @@ func kvWatchCommand() *cli.Command {
 			}
 			if len(c.args) > 0 && len(c.rest) > 0 {
 				return connected(kvWatchAndRun)(c)
+			}
+			if i := slices.IndexFunc(runFlags, c.IsSet); i >= 0 {
+				return usage(fmt.Errorf("--%s needs a command after --; %s", runFlags[i], seeHelp(c.Context)))
 			}
 			return counted(1, 1, connected(kvWatch))(c)
 		})

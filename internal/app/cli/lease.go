@@ -13,11 +13,15 @@ import (
 
 const leaseDescription = `The keys are written in one transaction before the command starts, and replace existing values. They are
 deleted together when the command exits, or --ttl after this process dies. The command's environment has
-KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS.
+KAHUNA_LEASE_ID, to which it can attach more keys and locks, and KAHUNA_LEASE_TTL_MS. A key that is
+deleted while the command runs is written again.
 
 With --check, the keys exist only while that shell command succeeds. They are written after a success, and
-removed after three failures in a row. SIGTERM, SIGINT and SIGQUIT remove them permanently, and reach the command
-after the removal, or after 2s.
+removed after three failures in a row. With --check or --drain, SIGTERM, SIGINT and SIGQUIT remove them
+permanently, and reach the command --drain later. They wait at most 2s for the removal.
+
+With --on-lost register, the command starts and keeps running while the cluster is unavailable, and its keys
+are written again on a new lease. It gets no KAHUNA_LEASE_ID, because it would not learn of that lease's end.
 
 With --id, an existing lease is continued with its keys, locks and length, and revoked when the command exits.
 
@@ -54,7 +58,11 @@ func leaseCommand() *cli.Command {
 		&cli.StringFlag{Name: "check", Usage: "keep the keys only while this shell `COMMAND` succeeds"},
 		&cli.DurationFlag{Name: "check-interval", Usage: "time between the starts of two checks", Value: time.Second},
 		&cli.DurationFlag{Name: "check-timeout", Usage: "time after which a check is killed and counts as a failure", Value: 5 * time.Second},
-		graceFlag(), onLostFlag("lease"),
+		&cli.DurationFlag{Name: "drain", Usage: "time between the removal of the keys and the command's signal, so that balancers can follow",
+			DefaultText: fmt.Sprint(lockrun.DrainDefault, " with --check")},
+		graceFlag(),
+		&cli.StringFlag{Name: "on-lost", Usage: "action when the lease is lost: term, kill, continue or register", Value: string(lockrun.Term),
+			DefaultText: "register with --check and without --id, otherwise term"},
 		spreadFlag(),
 	}, clientFlags()...)
 	command := clientCommand("lease", "[options] -- COMMAND [ARGUMENT...]", "run a command with keys that exist while it runs", flags,
@@ -68,18 +76,41 @@ func leaseCommand() *cli.Command {
 			case c.IsSet("id") && c.IsSet("ttl"):
 				return usage(errors.New("--id and --ttl cannot be used together: the lease keeps its length"))
 			}
-			o, err := runOptions(c)
+			o, err := runOptions(c, "term", "kill", "continue", "register")
 			if err != nil {
 				return err
 			}
-			o.Check, err = checkOption(c, keys)
-			if err != nil {
+			if err := setRegistration(c, &o, keys); err != nil {
 				return usage(err)
 			}
 			return runFailure(withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lease(c.ctx, o, c.Int64("id"), keys) }))
 		})
 	command.Description = leaseDescription
 	return command
+}
+
+// setRegistration sets the options that decide when the keys exist.
+func setRegistration(c *invocation, o *lockrun.Options, keys keyList) (err error) {
+	o.Check, err = checkOption(c, keys)
+	o.Drain = c.Duration("drain")
+	if c.IsSet("check") && !c.IsSet("drain") {
+		o.Drain = lockrun.DrainDefault
+	}
+	// An adopted lease can have locks, whose loss must stop the command.
+	if c.IsSet("check") && !c.IsSet("on-lost") && !c.IsSet("id") {
+		o.OnLost = lockrun.Register
+	}
+	switch {
+	case err != nil:
+		return err
+	case o.Drain < 0:
+		return fmt.Errorf("--drain must not be negative, but is %v", o.Drain)
+	case len(keys) == 0 && (o.Drain > 0 || o.OnLost == lockrun.Register):
+		return errors.New("--drain and --on-lost register need at least one --key")
+	case o.OnLost == lockrun.Register && c.IsSet("id"):
+		return errors.New("--id and --on-lost register cannot be used together: a new lease would lack the other keys and locks")
+	}
+	return nil
 }
 
 // checkOption returns the check that the flags describe.

@@ -14,6 +14,11 @@ func TestCheckFlags(t *testing.T) {
 		args []string
 		want string
 	}{
+		{[]string{"--drain", "1s"}, "need at least one --key"},
+		{[]string{"--on-lost", "register"}, "need at least one --key"},
+		{[]string{"--key", "k=v", "--drain", "-1s"}, "--drain must not be negative"},
+		{[]string{"--key", "k=v", "--id", "7", "--on-lost", "register"}, "cannot be used together"},
+		{[]string{"--on-lost", "retry"}, "--on-lost must be term, kill, continue or register"},
 		{[]string{"--check", "true"}, "--check needs at least one --key"},
 		{[]string{"--key", "k=v", "--check", ""}, "--check is empty"},
 		{[]string{"--key", "k=v", "--check", " "}, "--check is empty"},

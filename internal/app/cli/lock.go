@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -30,7 +31,7 @@ On macOS, the job is only the command's process group, and on a terminal only th
 In the job, kahuna kv set --if-held and kahuna kv del --if-held write only while the locks are held.
 To fence other writes, such as HSET, see kahuna cli help LOCKASSERT.
 
-To elect a leader, run the same command with --wait on several machines: one runs, and the next takes over
+To elect a leader, run the same command with --wait forever on several machines: one runs, and the next takes over
 when it ends. After 30s, a waiter names the holder. kahuna locks shows who holds a lock and for how long,
 and kahuna cli LOCKBREAK NAME frees a stuck one.
 
@@ -45,13 +46,14 @@ EXAMPLES:
 
 func lockCommand() *cli.Command {
 	flags := append([]cli.Flag{
-		&cli.DurationFlag{Name: "wait", Usage: "how long to wait for locks held by other owners", DefaultText: "try once"},
+		&cli.GenericFlag{Name: "wait", Usage: "how long to wait for locks held by other owners: a `DURATION`, or forever, which also outlasts any outage", Value: new(waitTime), DefaultText: "try once"},
 		&cli.DurationFlag{Name: "ttl", Usage: "time to live: how long the locks stay held if this process dies", Value: lockrun.TTLDefault},
 		&cli.BoolFlag{Name: "shared", Usage: "acquire the locks in shared mode"},
 		&cli.UintFlag{Name: "permits", Usage: "use the lock as a semaphore with this many permits; all holders must pass the same number", DefaultText: "exclusive"},
 		&cli.StringFlag{Name: "owner", Usage: "owner ID; a restarted job with the same ID gets its locks back immediately. Never share an ID between concurrent jobs", DefaultText: "HOST:PID:RANDOM"},
 		&cli.StringFlag{Name: "label", Usage: "text that others see in the owner ID, which becomes LABEL@HOST:PID:RANDOM and stays unique"},
-		graceFlag(), onLostFlag("lock"),
+		graceFlag(),
+		&cli.StringFlag{Name: "on-lost", Usage: "action when the lock is lost: term, kill or continue", Value: string(lockrun.Term)},
 		&cli.IntFlag{Name: "E", Usage: "exit code when another owner holds a lock", Value: exit.Busy},
 		&cli.BoolFlag{Name: "quiet", Usage: "print nothing about a lock that another owner holds, as for cron; other errors still appear"},
 		spreadFlag(),
@@ -65,17 +67,30 @@ func graceFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "grace", Usage: "time between SIGTERM and SIGKILL, at most half of the ttl", DefaultText: "5s, at most a third of the ttl"}
 }
 
-func onLostFlag(noun string) cli.Flag {
-	return &cli.StringFlag{Name: "on-lost", Usage: "action when the " + noun + " is lost: term, kill or continue", Value: string(lockrun.Term)}
+// waitTime is the value of --wait.
+type waitTime time.Duration
+
+func (w *waitTime) String() string { return time.Duration(*w).String() }
+
+func (w *waitTime) Set(typed string) error {
+	d, err := time.ParseDuration(typed)
+	if typed == "forever" {
+		d, err = client.Forever, nil
+	}
+	if err != nil {
+		return errors.New(durationHint + "; forever waits without a limit")
+	}
+	*w = waitTime(d)
+	return nil
 }
 
 func lock(c *invocation) error {
-	r := client.LockRequest{Names: distinct(c.args), Owner: c.String("owner"), Label: c.String("label"), Wait: c.Duration("wait"),
-		Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))}
+	r := client.LockRequest{Names: distinct(c.args), Owner: c.String("owner"), Label: c.String("label"),
+		Wait: time.Duration(*c.Generic("wait").(*waitTime)), Shared: c.Bool("shared"), Permits: int(c.Uint("permits"))}
 	if err := checkLock(c, r); err != nil {
 		return usage(fmt.Errorf("%w; see kahuna lock --help", err))
 	}
-	o, err := runOptions(c)
+	o, err := runOptions(c, "term", "kill", "continue")
 	if err != nil {
 		return err
 	}
@@ -96,8 +111,8 @@ func lock(c *invocation) error {
 	return exit.With(c.Int("E"), fmt.Errorf("%s: %s (wait with --wait)", names, held.Reason()))
 }
 
-// runOptions returns the options that kahuna lock and kahuna lease share.
-func runOptions(c *invocation) (lockrun.Options, error) {
+// runOptions returns the options that kahuna lock and kahuna lease share. actions are the allowed values of --on-lost.
+func runOptions(c *invocation, actions ...string) (lockrun.Options, error) {
 	grace := min(lockrun.GraceDefault, c.Duration("ttl")/3)
 	if c.IsSet("grace") {
 		grace = c.Duration("grace")
@@ -106,7 +121,12 @@ func runOptions(c *invocation) (lockrun.Options, error) {
 		TTL: c.Duration("ttl"), Command: c.rest, Environ: c.environ,
 		Grace: grace, OnLost: lockrun.OnLost(c.String("on-lost")), Log: c.log,
 	}
-	if err := checkRun(o); err != nil {
+	err := checkRun(o)
+	if err == nil && !slices.Contains(actions, c.String("on-lost")) {
+		last := len(actions) - 1
+		err = fmt.Errorf("--on-lost must be %s or %s, not %q", strings.Join(actions[:last], ", "), actions[last], o.OnLost)
+	}
+	if err != nil {
 		return o, usage(fmt.Errorf("%w; see kahuna %s --help", err, c.Command.Name))
 	}
 	spread, err := c.boolOption("spread")
@@ -172,11 +192,7 @@ func checkRun(o lockrun.Options) error {
 	case o.Grace > o.TTL/2:
 		return fmt.Errorf("--grace must be at most half of --ttl, here %v", o.TTL/2)
 	}
-	switch o.OnLost {
-	case lockrun.Term, lockrun.Kill, lockrun.Continue:
-		return nil
-	}
-	return fmt.Errorf("--on-lost must be term, kill or continue, not %q", o.OnLost)
+	return nil
 }
 
 // distinct removes duplicates from names and keeps their order.

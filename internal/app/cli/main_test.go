@@ -10,6 +10,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/daemon"
+	"kahuna/internal/app/lockrun"
 )
 
 // asProgram names the environment variable that makes the test binary run as kahuna, so that tests
@@ -28,6 +29,9 @@ func serveAndHang(ctx context.Context, cfg *config.Config, log daemon.Logger, re
 }
 
 func TestMain(m *testing.M) {
+	if lockrun.IsGuardian() {
+		os.Exit(lockrun.Guard())
+	}
 	if os.Getenv(asProgram) != "" {
 		p := program{out: os.Stdout, log: os.Stderr, environ: os.Environ(), serve: serveAndHang, exit: os.Exit}
 		os.Exit(p.run(context.Background(), os.Args))

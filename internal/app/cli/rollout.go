@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"kahuna/client"
 	"kahuna/internal/app/exit"
 	"kahuna/internal/app/rollout"
 	"kahuna/internal/base/text"
@@ -35,13 +36,13 @@ func runRollout(c *invocation) error {
 	if err != nil {
 		return exit.With(exit.Config, err)
 	}
-	own, err := c.loadTLS("", false)
-	if err != nil {
+	var own client.Options
+	if err := c.setTLS(&own, "", false); err != nil {
 		return usage(err)
 	}
 	var certificates []tls.Certificate
-	if own != nil {
-		certificates = own.Certificates
+	if own.TLS != nil {
+		certificates = own.TLS.Certificates
 	}
 	r := rollout.Rollout{API: api, Admin: rollout.NewAdmin(certificates), StatefulSet: c.args[0], Settle: c.Duration("settle"),
 		Report: func(line string) { fmt.Fprintln(c.log, text.Escape(line)) }}

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"kahuna/client"
+	"kahuna/internal/base/clock"
 )
 
 // Lock acquires the locks of r for o.TTL, runs the command and releases the locks. Its error is
@@ -19,7 +19,7 @@ func Lock(ctx context.Context, o Options, r client.LockRequest, outer []Hold) er
 			stop := noticeLongWait(ctx, log, func(ctx context.Context) string { return describeWait(ctx, pool, r.Names) })
 			defer stop()
 		}
-		hold, err := pool.Acquire(ctx, r)
+		hold, err := acquireLocks(ctx, pool, r, log)
 		if err != nil {
 			return nil, err
 		}
@@ -41,62 +41,20 @@ func Lock(ctx context.Context, o Options, r client.LockRequest, outer []Hold) er
 	})
 }
 
-const (
-	// grantTimeout bounds the grant of a lease and its first renewal. Each takes up to 4.5 s on the slowest healthy disks.
-	grantTimeout = 10 * time.Second
-	// attachTimeout bounds the transaction that writes the keys. It takes up to 25 s there, and may wait for another one.
-	attachTimeout = time.Minute
-)
-
-// Lease grants a lease for o.TTL, or adopts the one with an ID other than 0. It then attaches keys to
-// the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
-// With o.Check, the keys exist only while that check succeeds.
-func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
-	return run(ctx, o, func(ctx context.Context, pool *client.Pool, _ *messageLog) (*held, error) {
-		lease, err := grantOrAdopt(ctx, pool, o.TTL, id)
-		if err != nil {
-			return nil, err
+// acquireLocks is Pool.Acquire. A wait without a limit also outlasts an outage at its start, which Acquire reports so
+// that a wrong address does not go unnoticed. Here a message does that.
+func acquireLocks(ctx context.Context, pool *client.Pool, r client.LockRequest, log *messageLog) (*client.Hold, error) {
+	for reported := false; ; reported = true {
+		hold, err := pool.Acquire(ctx, r)
+		retries := r.Wait >= client.Forever && isOutage(err)
+		if !retries || !clock.Pause(ctx, retryPause) {
+			return hold, err
 		}
-		leased := leasedKeys{pool, lease, keys}
-		write := leased.attach
-		var checked *registration
-		if o.Check.Command != "" {
-			write = leased.prepare
-			checked = &registration{check: o.Check, run: o.Check.run, update: leased.update}
+		if !reported {
+			log.print(fmt.Sprintf("waiting for the cluster: %v", err))
 		}
-		if err = setUp(ctx, lease, write); err == nil {
-			err = context.Cause(lease.Context())
-		}
-		if err != nil {
-			if id == 0 { // An adopted lease keeps its names for another attempt.
-				lease.Revoke(ctx) // after an error it expires
-			}
-			return nil, err
-		}
-		return &held{renewer: lease, noun: "lease", ttl: lease.TTL(), release: lease.Revoke, registration: checked, environ: []string{
-			fmt.Sprint("KAHUNA_LEASE_ID=", lease.ID()),
-			fmt.Sprint("KAHUNA_LEASE_TTL_MS=", lease.TTL().Milliseconds()),
-		}}, nil
-	})
-}
-
-func grantOrAdopt(ctx context.Context, pool *client.Pool, ttl time.Duration, id int64) (*client.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
-	defer cancel()
-	if id == 0 {
-		return pool.Grant(ctx, ttl)
 	}
-	lease, err := pool.Adopt(ctx, id)
-	if err != nil {
-		return nil, fmt.Errorf("cannot adopt lease %d: %w", id, err)
-	}
-	return lease, nil
 }
 
-// setUp runs the first write of the keys of a lease within attachTimeout.
-func setUp(ctx context.Context, lease *client.Lease, write func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
-	defer cancel()
-	defer context.AfterFunc(lease.Context(), cancel)() // An outage ends the lease before the timeout.
-	return write(ctx)
-}
+// isOutage reports whether a request has failed because no server could complete it.
+func isOutage(err error) bool { return client.Unchanged(err) || client.Uncertain(err) }

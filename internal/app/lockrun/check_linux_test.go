@@ -16,15 +16,17 @@ func fakeRegistration() *registration {
 	if check.Command == "" {
 		return nil
 	}
-	return &registration{check: check, run: check.run, update: func(ctx context.Context, present func() bool) error {
-		what := map[bool]string{true: "written", false: "removed"}[present()]
+	update := func(ctx context.Context, decide func() keyChange) error {
+		what := map[keyChange]string{writeKeys: "written", removeKeys: "removed"}[decide()]
 		select {
 		case <-time.After(6 * groupDelay): // outlasts the cleanup of a step
 			fmt.Println(what)
 		case <-ctx.Done():
 		}
 		return nil
-	}}
+	}
+	drain, _ := time.ParseDuration(os.Getenv("DRAIN")) // 0 without the variable
+	return &registration{check: check, run: check.run, drain: drain, repairInterval: time.Hour, keys: fakeKeys{updater: update}}
 }
 
 // checkScript runs a job with a check, and waits for the keys.
@@ -47,6 +49,27 @@ func TestKeysGoBeforeTheSignal(t *testing.T) {
 			s.ends("removed signaled released 3")
 		})
 	}
+}
+
+func TestDrainEndsEarly(t *testing.T) {
+	draining := func(t *testing.T, job string) *script {
+		t.Parallel()
+		s := checkScript(t, false, "test -e started", "DRAIN=1h "+job)
+		syscall.Kill(s.holder, syscall.SIGTERM)
+		s.prints("removed")
+		return s
+	}
+	t.Run("second signal", func(t *testing.T) {
+		s := draining(t, service)
+		time.Sleep(repeatWindow)
+		syscall.Kill(s.holder, syscall.SIGTERM)
+		s.ends("signaled released 3")
+	})
+	t.Run("exit", func(t *testing.T) {
+		s := draining(t, `hold sh -c 'echo $HOLDER; : >started; mkfifo fifo; cat fifo'; echo $?`)
+		s.feed("done")
+		s.ends("done released 0")
+	})
 }
 
 func TestReloadKeepsTheKeys(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"encoding/gob"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strconv"
 	"syscall"
@@ -31,10 +32,16 @@ func Guard() int {
 	socket := openSocket(fd)
 	send, decoder := sender(socket), gob.NewDecoder(socket)
 	signals := listen(slices.Concat(ending, informational, []os.Signal{proctree.OuterLoss}))
+	received := listen(slices.Clone(ending))
 	send(report{Kind: reportReady})
 	var spec jobSpec
 	if decoder.Decode(&spec) == nil { // Otherwise the holder has given up.
-		send(runJob(spec, receive[event](decoder), signals, send))
+		last := runJob(spec, receive[event](decoder), signals, send)
+		signal.Stop(received) // It waits for the signals that are being delivered.
+		if len(received) > 0 {
+			last.Signal = (<-received).(syscall.Signal)
+		}
+		send(last)
 	}
 	return 0
 }

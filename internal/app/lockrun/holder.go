@@ -1,6 +1,7 @@
 package lockrun
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"fmt"
@@ -20,28 +21,42 @@ const groupDelay = 50 * time.Millisecond
 
 // holder is the side of a job in the process that holds the lock.
 type holder struct {
+	input    *os.File // the command's standard input
 	terminal bool
 	signals  <-chan os.Signal
 	log      *messageLog
 	send     func(any) // to the guardian
 	witness  *witness  // nil without a terminal or a shell
-	// registration is nil without a check.
+	// registration is nil unless it must be withdrawn before the next terminating signal.
 	registration *registration
+	// withheld is nil unless a signal waits for the withdrawal.
+	withheld *withheldSignal
 	// interrupted is set once SIGINT has arrived.
 	interrupted bool
+	// lastSignal is the last terminating signal that has arrived here or at the guardian, or 0.
+	lastSignal syscall.Signal
+	// started is set once the command has started.
+	started bool
+}
+
+// withheldSignal is a terminating signal that the job gets after the withdrawal of its registration.
+type withheldSignal struct {
+	event   event
+	since   time.Time
+	drained <-chan error // see registration.withdraw
 }
 
 // runJob has a guardian run the job while h is renewed. It returns the exit code when h can be released.
 func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
-	guardian, socket, err := startGuardian(j.terminal)
+	guardian, socket, err := startGuardian(j.input, j.terminal)
 	if err != nil {
 		return 0, exit.With(exit.CannotRun, fmt.Errorf("cannot start the process that guards the command: %w", err))
 	}
 	j.send = sender(socket)
 	j.groupSignals() // starts the first witness
 	defer func() {
-		if slices.Contains(j.witness.stop(), syscall.SIGINT) {
-			j.interrupted = true
+		for _, s := range j.witness.stop() {
+			j.noteSignal(s)
 		}
 		socket.Close()
 		<-guardian.Exited()
@@ -49,22 +64,24 @@ func (j *holder) runJob(spec jobSpec, h *held) (int, error) {
 	reports := receive[report](gob.NewDecoder(socket))
 	<-reports // reportReady
 	if s := j.earlySignal(); s != 0 {
-		j.interrupted = s == syscall.SIGINT
+		j.noteSignal(s)
 		return 128 + int(s), nil
 	}
 	h.RenewUntilReleased() // the job may outlive the context, with Continue
 	spec.Expiry = instantOf(h.Expiry())
 	j.send(spec)
 	if h.registration != nil {
-		j.registration = h.registration
-		stopChecks := j.registration.start(spec.Env, j.log)
-		defer stopChecks()
+		stop := h.registration.start(spec.Env, j.log)
+		defer stop()
+		if h.registration.withdraws() {
+			j.registration = h.registration
+		}
 	}
 	return j.serve(h, guardian, reports)
 }
 
 // startGuardian starts this program again, and returns the socket that connects the two.
-func startGuardian(terminal bool) (*proctree.Process, *os.File, error) {
+func startGuardian(input *os.File, terminal bool) (*proctree.Process, *os.File, error) {
 	path, err := executable()
 	if err != nil {
 		return nil, nil, err
@@ -75,7 +92,7 @@ func startGuardian(terminal bool) (*proctree.Process, *os.File, error) {
 	}
 	defer theirs.Close()
 	p, err := proctree.Start(&exec.Cmd{Path: path, Args: []string{proctree.GuardianName, fmt.Sprint(theirs.Fd())}, Env: []string{proctree.HelperEnviron},
-		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: !terminal}})
+		Stdin: input, Stdout: os.Stdout, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: !terminal}})
 	if err != nil {
 		ours.Close()
 		return nil, nil, err
@@ -100,20 +117,32 @@ func (j *holder) serve(h *held, guardian *proctree.Process, reports <-chan repor
 	go j.sendRenewals(h, guardian, done)
 	command := 0 // its PID while it runs
 	for {
+		var drained <-chan error
+		if j.withheld != nil {
+			drained = j.withheld.drained
+		}
 		select {
 		case s := <-j.signals:
 			j.forward(s.(syscall.Signal))
+		case err := <-drained:
+			if err != nil {
+				j.log.print(err.Error())
+			}
+			j.sendWithheld()
 		case r, alive := <-reports:
+			j.lastSignal = cmp.Or(j.lastSignal, r.Signal)
 			switch {
 			case !alive:
 				return j.killUnguarded(guardian, command), nil
 			case r.Kind == reportStarted:
 				command = r.PID
+				j.started = true
 			case r.Kind == reportMessage:
 				j.log.print(r.Text)
 			case r.Kind == reportExited:
 				command = 0
 				j.forwardMerged(nil)
+				j.sendWithheld()
 				j.send(event{Kind: eventForwarded})
 			case r.Kind == reportDone:
 				return r.Status, nil
@@ -192,20 +221,51 @@ func (j *holder) forwardMerged(received []syscall.Signal) {
 	hungUp := j.terminal && !OnTerminal()
 	slices.Sort(received)
 	for _, s := range slices.Compact(received) {
-		j.interrupted = j.interrupted || s == syscall.SIGINT
+		j.noteSignal(s)
 		j.sendEnding(event{Kind: eventSignal, Signal: s, Delivered: slices.Contains(delivered, s), Noticed: noticed, HungUp: hungUp})
 	}
 }
 
-// sendEnding sends a terminating signal to the guardian. With a check, it first removes the keys, unless the signal may ask
-// for a reload. A signal that the job has already got does not wait for the removal, because the guardian must observe the job at once.
+// noteSignal records that a terminating signal has arrived.
+func (j *holder) noteSignal(s syscall.Signal) {
+	j.lastSignal = s
+	j.interrupted = j.interrupted || s == syscall.SIGINT
+}
+
+// sendEnding sends a terminating signal to the guardian. The first one withdraws the registration and waits for that,
+// unless it may ask for a reload. A signal that the job has already got does not wait, because the guardian must observe the
+// job at once. A later signal ends the wait, unless it is a copy.
 func (j *holder) sendEnding(e event) {
-	if j.registration != nil && e.Signal != syscall.SIGHUP {
-		began := time.Now()
-		j.registration.withdraw(!e.Delivered)
-		e.Withheld = time.Since(began)
+	mayReload := e.Signal == syscall.SIGHUP
+	if j.registration != nil && !mayReload {
+		drained := j.registration.withdraw()
+		j.registration = nil
+		if !e.Delivered {
+			j.withheld = &withheldSignal{e, time.Now(), drained}
+			return
+		}
+	}
+	if w := j.withheld; w != nil && !mayReload {
+		isCopy := e.Signal == w.event.Signal && time.Since(w.since) <= repeatWindow
+		if isCopy && !e.Delivered {
+			return
+		}
+		if e.Signal == w.event.Signal {
+			j.withheld = nil
+			e.Withheld = time.Since(w.since)
+		}
+		j.sendWithheld()
 	}
 	j.send(e)
+}
+
+// sendWithheld sends the withheld signal, if there is one.
+func (j *holder) sendWithheld() {
+	if w := j.withheld; w != nil {
+		j.withheld = nil
+		w.event.Withheld = time.Since(w.since)
+		j.send(w.event)
+	}
 }
 
 // groupSignals returns the terminating signals that the process group on a terminal has received since the last call.

@@ -83,7 +83,7 @@ func withKeys(t *testing.T, replies map[string]string, do func(context.Context, 
 		s.mu.Lock()
 		s.replies = replies
 		s.mu.Unlock()
-		err = do(t.Context(), leasedKeys{pool, lease, []Key{{"own", "v"}, {"moved", "v"}, {"absent", "v"}}})
+		err = do(t.Context(), leasedKeys{lease, pool, []Key{{"own", "v"}, {"moved", "v"}, {"absent", "v"}}})
 		commands = strings.Join(s.commands, ", ")
 	})
 	return commands, err
@@ -96,8 +96,12 @@ func TestLeasedKeys(t *testing.T) {
 		removal = reads + "KDEL own, COMMIT"
 	)
 	prepare := func(ctx context.Context, k leasedKeys) error { return k.prepare(ctx) }
-	write := func(ctx context.Context, k leasedKeys) error { return k.update(ctx, func() bool { return true }) }
-	remove := func(ctx context.Context, k leasedKeys) error { return k.update(ctx, func() bool { return false }) }
+	update := func(change keyChange) func(context.Context, leasedKeys) error {
+		return func(ctx context.Context, k leasedKeys) error {
+			return k.update(ctx, func() keyChange { return change })
+		}
+	}
+	write, remove := update(writeKeys), update(removeKeys)
 	succeeded := func(err error) bool { return err == nil }
 	lost := func(err error) bool { return errors.Is(err, client.ErrLost) }
 	refused := func(err error) bool { return fmt.Sprint(err) == "NOPERM no" }
@@ -108,6 +112,7 @@ func TestLeasedKeys(t *testing.T) {
 		matches func(error) bool
 	}{
 		"write":           {write, nil, reads + writes + "COMMIT", succeeded},
+		"repair":          {update(writeMissingKeys), nil, reads + "KSET absent, COMMIT", succeeded},
 		"removal":         {remove, nil, removal, succeeded},
 		"start":           {prepare, nil, "BEGIN, " + writes + "ROLLBACK, " + removal, succeeded},
 		"refused start":   {prepare, map[string]string{"KSET": "-NOPERM no"}, "BEGIN, KSET own, ROLLBACK", refused},

@@ -18,7 +18,7 @@ type jobSpec struct {
 	Path       string
 	Args, Env  []string
 	Terminal   bool
-	Noun       string // "lock" or "lease"
+	Noun       string // see held.noun
 	TTL, Grace time.Duration
 	OnLost     OnLost
 	Expiry     instant
@@ -45,7 +45,7 @@ type event struct {
 	Noticed proctree.Moment
 	// HungUp is set if the holder has lost its terminal.
 	HungUp bool
-	// Withheld is how long the holder has delayed Signal to remove the keys.
+	// Withheld is how long the holder has delayed Signal to withdraw a registration.
 	Withheld time.Duration
 }
 
@@ -65,6 +65,8 @@ type report struct {
 	Kind        reportKind
 	PID, Status int
 	Text        string
+	// Signal is set in the last report if the guardian has received a terminating signal itself.
+	Signal syscall.Signal
 }
 
 // socketPair returns two connected sockets, of which the next child inherits the second under its present

@@ -43,6 +43,22 @@ type scenario struct {
 	signalAt time.Duration
 }
 
+// fakeKeys is a keySet whose other methods are those of a lease that lasts as long as ctx.
+type fakeKeys struct {
+	updater func(context.Context, func() keyChange) error
+	reader  func() (missing, attached []Key, err error)
+	ctx     context.Context
+}
+
+func (k fakeKeys) update(ctx context.Context, decide func() keyChange) error {
+	return k.updater(ctx, decide)
+}
+func (k fakeKeys) read(context.Context) (missing, attached []Key, err error) { return k.reader() }
+func (k fakeKeys) Context() context.Context                                  { return k.ctx }
+func (k fakeKeys) Revoke(context.Context) error                              { return client.ErrLost }
+
+var changeNames = map[keyChange]string{writeKeys: "write", removeKeys: "remove", writeMissingKeys: "repair"}
+
 // player returns a function that plays the next outcome of a list.
 func player(list string) func(context.Context) error {
 	names := strings.Fields(list)
@@ -75,26 +91,27 @@ func (s scenario) play(t *testing.T) (events, messages string, checks int) {
 			notes = append(notes, fmt.Sprintf("%s@%g", what, time.Since(began).Seconds()))
 		}
 		nextCheck, nextUpdate := player(s.checks), player(s.updates)
-		r := &registration{check: Check{Interval: time.Second, Timeout: 5 * time.Second}}
+		r := &registration{check: Check{Command: "check", Interval: time.Second, Timeout: 5 * time.Second}, repairInterval: time.Hour}
 		r.run = func(ctx context.Context, _ []string) error {
 			checks++
 			return nextCheck(ctx)
 		}
-		r.update = func(ctx context.Context, present func() bool) error {
-			what := map[bool]string{true: "write", false: "remove"}[present()]
+		r.keys = fakeKeys{updater: func(ctx context.Context, decide func() keyChange) error {
+			what := changeNames[decide()]
 			err := nextUpdate(ctx)
 			if err == nil {
 				note(what)
 			}
 			return err
-		}
+		}}
 		var output strings.Builder
 		log := newMessageLog(&output)
 		stop := r.start(nil, log)
 		if s.signalAt > 0 {
 			time.Sleep(s.signalAt)
-			r.withdraw(true)
-			r.withdraw(true) // A second signal does not wait again.
+			if err := <-r.withdraw(); err != nil {
+				log.print(err.Error())
+			}
 			note("signal")
 		}
 		time.Sleep(40250*time.Millisecond - time.Since(began))
@@ -167,17 +184,158 @@ kahuna: the keys were not removed within 2s; passing the signal on
 	}
 }
 
-func TestOnlyAnUndeliveredSignalIsWithheld(t *testing.T) {
-	for delivered, want := range map[bool]time.Duration{true: 0, false: 2 * time.Second} {
+func TestWithheldSignals(t *testing.T) {
+	const term, hup, interrupt = syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT
+	for name, x := range map[string]struct {
+		first, second event
+		pause         time.Duration // between the two
+		want          string        // the signals that are sent at once
+	}{
+		"undelivered":    {event{Signal: term}, event{Signal: hup}, time.Second, "[hangup]"},
+		"delivered":      {event{Signal: interrupt, Delivered: true}, event{Signal: term}, 0, "[interrupt terminated]"},
+		"copy":           {event{Signal: term}, event{Signal: term}, repeatWindow, "[]"},
+		"delivered copy": {event{Signal: term}, event{Signal: term, Delivered: true}, 0, "[terminated]"},
+		"repetition":     {event{Signal: term}, event{Signal: term}, time.Second, "[terminated]"},
+		"another signal": {event{Signal: term}, event{Signal: interrupt}, 0, "[terminated interrupt]"},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			var sent event
+			sent := []syscall.Signal{}
 			r := &registration{log: newMessageLog(io.Discard), endChecks: func() {}} // Its removal never ends.
 			defer r.log.close()
-			j := &holder{registration: r, send: func(e any) { sent = e.(event) }}
-			j.sendEnding(event{Signal: syscall.SIGINT, Delivered: delivered})
-			if sent.Signal != syscall.SIGINT || sent.Withheld != want {
-				t.Errorf("delivered %t: sent %v after %v, want %v", delivered, sent.Signal, sent.Withheld, want)
+			j := &holder{registration: r, send: func(e any) { sent = append(sent, e.(event).Signal) }}
+			j.sendEnding(x.first)
+			time.Sleep(x.pause)
+			j.sendEnding(x.second)
+			if fmt.Sprint(sent) != x.want {
+				t.Errorf("%s: sent %v, want %s", name, sent, x.want)
 			}
+			time.Sleep(withdrawTimeout)
+		})
+	}
+}
+
+// registry is the state of a cluster for a registration without a check, which repairs its key every 3 s.
+type registry struct {
+	*registration
+	t *testing.T
+
+	mu      sync.Mutex
+	down    error // the error of every request, or nil
+	listed  bool
+	grants  int
+	expire  context.CancelCauseFunc // ends the last lease
+	changes []string
+}
+
+func (g *registry) with(change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	change()
+}
+
+func (g *registry) newLease(context.Context) (keySet, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.down != nil {
+		return nil, g.down
+	}
+	g.grants++
+	var k fakeKeys
+	k.ctx, g.expire = context.WithCancelCause(g.t.Context())
+	k.updater = func(_ context.Context, decide func() keyChange) error {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if change := decide(); g.down == nil {
+			g.listed, g.changes = change != removeKeys, append(g.changes, changeNames[change])
+		}
+		return g.down
+	}
+	k.reader = func() (missing, attached []Key, err error) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.listed {
+			return nil, []Key{{Name: "k"}}, g.down
+		}
+		return []Key{{Name: "k"}}, nil, g.down
+	}
+	return k, nil
+}
+
+// after requires the updates of the next time, and the number of leases so far.
+func (g *registry) after(d time.Duration, changes string, grants int) {
+	g.t.Helper()
+	time.Sleep(d)
+	synctest.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if got := strings.Join(g.changes, " "); got != changes || g.grants != grants {
+		g.t.Errorf("the updates are %q after %d leases, want %q after %d", got, g.grants, changes, grants)
+	}
+	g.changes = nil
+}
+
+// withRegistry starts a registration that has no lease yet, and returns its messages.
+func withRegistry(t *testing.T, test func(g *registry)) string {
+	var output strings.Builder
+	synctest.Test(t, func(t *testing.T) {
+		g := &registry{t: t}
+		g.registration = &registration{grant: g.newLease, repairInterval: 3 * time.Second, drain: 5 * time.Second}
+		log := newMessageLog(&output)
+		defer log.close()
+		stop := g.start(nil, log)
+		g.after(3*time.Second, "write", 1)
+		test(g)
+		stop()
+		if err := g.release(t.Context()); err != nil {
+			t.Errorf("the release of a lost lease failed: %v", err)
+		}
+	})
+	return strings.TrimPrefix(output.String(), "kahuna: registered on a new lease\n")
+}
+
+func TestMissingKeyIsWrittenAgain(t *testing.T) {
+	messages := withRegistry(t, func(g *registry) {
+		g.after(time.Hour, "", 1)
+		g.with(func() { g.down = errDown })
+		g.after(time.Hour, "", 1)
+		g.with(func() { g.down = &client.ServerError{Text: "NOPERM"} })
+		g.after(time.Hour, "", 1)
+		g.with(func() { g.down, g.listed = nil, false })
+		g.after(3*time.Second, "repair", 1)
+	})
+	if want := "kahuna: cannot check that the keys exist: NOPERM\nkahuna: the key \"k\" is missing; writing it again\n"; messages != want {
+		t.Errorf("the messages are %q", messages)
+	}
+}
+
+func TestLostLeaseIsReplaced(t *testing.T) {
+	messages := withRegistry(t, func(g *registry) {
+		g.with(func() {
+			g.down = errDown
+			g.expire(client.ErrLost)
+		})
+		g.after(time.Hour, "", 1)
+		g.with(func() { g.down = &client.ServerError{Text: "WRONGPASS"} }) // after a restore
+		g.after(time.Hour, "", 1)
+		g.with(func() { g.down = nil })
+		g.after(3*time.Second, "write", 2)
+	})
+	if strings.Count(messages, "\n") != 4 || strings.Count(messages, "cannot get a lease") != 2 {
+		t.Errorf("the messages are %q", messages)
+	}
+}
+
+func TestDrainFollowsTheRemoval(t *testing.T) {
+	for down, want := range map[error]time.Duration{nil: 5 * time.Second, errDown: withdrawTimeout} {
+		withRegistry(t, func(g *registry) {
+			g.with(func() { g.down = down })
+			began := time.Now()
+			<-g.withdraw()
+			if took := time.Since(began); took != want {
+				t.Errorf("with the error %v, the signal waits for %v, want %v", down, took, want)
+			}
+			g.with(func() { g.down = nil })
+			g.after(time.Hour, "remove", 1)
 		})
 	}
 }

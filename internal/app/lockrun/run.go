@@ -24,6 +24,8 @@ const (
 	// TTLDefault is the default of Options.TTL. The grace period shortens the time for a renewal, so with
 	// client.TTLDefault a job would not survive an outage of 8 s.
 	TTLDefault = 30 * time.Second
+	// DrainDefault is the default of Options.Drain if there is a check.
+	DrainDefault = 2 * time.Second
 )
 
 // OnLost selects what happens to the command when a lock or lease is lost.
@@ -33,6 +35,7 @@ const (
 	Term     OnLost = "term"     // SIGTERM, then SIGKILL after the grace period
 	Kill     OnLost = "kill"     // SIGKILL at the last moment
 	Continue OnLost = "continue" // only print a message
+	Register OnLost = "register" // write the keys again on a new lease; only for Lease
 )
 
 // Options configures Lock and Lease.
@@ -48,6 +51,8 @@ type Options struct {
 	Log     io.Writer // messages for the user
 	Quiet   bool      // Lock prints nothing about a long wait
 	Check   Check     // only for Lease
+	// Drain is the time between the removal of the keys of Lease and a terminating signal.
+	Drain time.Duration
 }
 
 // renewer is the part of client.Hold and client.Lease that the holder needs.
@@ -58,14 +63,22 @@ type renewer interface {
 	RenewUntilReleased()
 }
 
+// unexpiring is the renewer of a job that depends on no lock or lease. Only the end of ctx stops that job.
+type unexpiring struct{ ctx context.Context }
+
+func (u unexpiring) Context() context.Context { return u.ctx }
+func (unexpiring) Expiry() time.Time          { return time.Now().Add(client.Forever) }
+func (unexpiring) Renewed() <-chan time.Time  { return nil }
+func (unexpiring) RenewUntilReleased()        {}
+
 // held is what the command runs under.
 type held struct {
 	renewer
-	noun    string        // "lock" or "lease"
+	noun    string        // "lock", "lease" or "watch"
 	ttl     time.Duration // its length, which for an adopted lease is not Options.TTL
 	environ []string      // describes it to the command
 	release func(context.Context) error
-	// registration is nil without a check.
+	// registration is nil without keys.
 	registration *registration
 }
 
@@ -81,7 +94,7 @@ func run(ctx context.Context, o Options, acquire acquirer) error {
 	signals := listen(forwarded(terminal))
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // The job would inherit signal.Ignore.
-	j := &holder{terminal: terminal, signals: signals, log: newMessageLog(o.Log)}
+	j := &holder{input: os.Stdin, terminal: terminal, signals: signals, log: newMessageLog(o.Log)}
 	err := j.run(ctx, o, acquire)
 	j.log.close()
 	if j.interrupted && exit.Code(err) == interruptedStatus {
@@ -105,6 +118,7 @@ func (j *holder) run(ctx context.Context, o Options, acquire acquirer) error {
 	if h.ttl != o.TTL {
 		o.TTL, o.Grace = h.ttl, min(o.Grace, h.ttl/3)
 	}
+	h.environ = append(h.environ, "KAHUNA_ADDR="+cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ",")))
 	status := 0
 	if err == nil {
 		status, err = j.runHeld(o, h)
@@ -172,8 +186,7 @@ func (j *holder) runHeld(o Options, h *held) (int, error) {
 	if cmd.Err != nil && !errors.Is(cmd.Err, exec.ErrDot) { // If PATH contains ".", follow it, as a shell does.
 		return 0, CannotRun(cmd.Err)
 	}
-	environ := slices.Concat(o.Environ, h.environ, []string{"KAHUNA_ADDR=" + cmp.Or(o.Addr, strings.Join(o.Client.Addrs, ","))})
-	return j.runJob(jobSpec{Path: cmd.Path, Args: cmd.Args, Env: environ, Terminal: j.terminal,
+	return j.runJob(jobSpec{Path: cmd.Path, Args: cmd.Args, Env: slices.Concat(o.Environ, h.environ), Terminal: j.terminal,
 		Noun: h.noun, TTL: o.TTL, Grace: o.Grace, OnLost: o.OnLost}, h)
 }
 

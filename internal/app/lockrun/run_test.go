@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -54,7 +55,7 @@ func TestLeaseSetupTimeouts(t *testing.T) {
 			began := time.Now()
 			lease, err := grantOrAdopt(t.Context(), pool, 0, 0)
 			if err == nil {
-				err = setUp(t.Context(), lease, leasedKeys{pool, lease, []Key{{"k", "v"}}}.attach)
+				err = setUp(t.Context(), lease, leasedKeys{lease, pool, []Key{{"k", "v"}}}.attach)
 			}
 			if (err != nil) != test.fails || time.Since(began) != test.want {
 				t.Errorf("%s: error %v after %v", name, err, time.Since(began))
@@ -91,5 +92,65 @@ func TestStartFails(t *testing.T) {
 		if exit.Code(err) != code || !errors.Is(err, want) {
 			t.Errorf("%s: %v", path, err)
 		}
+	}
+}
+
+// An endless wait reports an outage at its start once, and outlasts it. Any other wait fails.
+func TestOnlyAnEndlessWaitOutlastsAnOutage(t *testing.T) {
+	for wait, outlasts := range map[time.Duration]bool{client.Forever: true, 1000 * time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			var servers sync.WaitGroup
+			defer servers.Wait()
+			pool := client.NewPool(client.Options{Addrs: []string{"fake"}, NoRouting: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+				if time.Since(began) < time.Hour {
+					return nil, syscall.ECONNREFUSED
+				}
+				ours, theirs := net.Pipe()
+				servers.Go(func() { serveWithDelays(theirs, map[string]time.Duration{"PING": 0, "SETINFO": 0, "LOCK": 0}) })
+				return ours, nil
+			}})
+			defer pool.Close()
+			var output strings.Builder
+			log := newMessageLog(&output)
+			_, err := acquireLocks(t.Context(), pool, client.LockRequest{Names: []string{"a"}, Wait: wait}, log)
+			log.close()
+			if (err == nil) != outlasts || (strings.Count(output.String(), "waiting for the cluster") == 1) != outlasts {
+				t.Errorf("a wait of %v: error %v, messages %q", wait, err, &output)
+			}
+		})
+	}
+}
+
+// A registration waits briefly for an unreachable cluster, and for the slowest healthy one until it has its lease.
+func TestRegistrationStartsWithoutACluster(t *testing.T) {
+	for name, x := range map[string]struct {
+		ping, grant, want time.Duration
+		leased            bool
+	}{
+		"no answer":             {time.Hour, 0, reachTimeout, false},
+		"no majority":           {0, time.Hour, grantTimeout, false},
+		"slowest healthy disks": {0, 4500 * time.Millisecond, 4500 * time.Millisecond, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			delays := map[string]time.Duration{"PING": x.ping, "GRANT": x.grant, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0, "COMMIT": 0}
+			var servers sync.WaitGroup
+			defer servers.Wait()
+			pool := client.NewPool(client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				servers.Go(func() { serveWithDelays(theirs, delays) })
+				return ours, nil
+			}})
+			defer pool.Close()
+			log, began := newMessageLog(io.Discard), time.Now()
+			defer log.close()
+			h, err := register(t.Context(), Options{TTL: time.Minute}, pool, []Key{{"k", "v"}}, log)
+			if err != nil || time.Since(began) != x.want || (h.registration.keys != nil) != x.leased {
+				t.Fatalf("%s: error %v after %v", name, err, time.Since(began))
+			}
+			if environ := strings.Join(h.environ, " "); environ != "KAHUNA_LEASE_TTL_MS=60000" {
+				t.Errorf("%s: the command gets %s", name, environ)
+			}
+		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -59,7 +60,14 @@ type Process struct {
 	sparing bool
 }
 
-// Start starts a command, which must have a SysProcAttr.
+// latest is the Process whose command was started last. Its mutex is held from before that start until the field is set.
+var latest struct {
+	sync.Mutex
+	p *Process
+}
+
+// Start starts a command, which must have a SysProcAttr. The daemons of an earlier command may still run. They are no
+// part of the new Process, but it takes over their reaping.
 func Start(cmd *exec.Cmd) (*Process, error) {
 	p := &Process{cmd: cmd, tree: newTree(), sharedGroup: syscall.Getpgrp(), exited: make(chan struct{}), ended: make(chan struct{}),
 		terminated: map[int]time.Time{}, interrupted: map[int]bool{}, reached: map[processID]bool{}, stepChildren: map[processID]bool{}}
@@ -72,7 +80,12 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	go func() {
 		runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
 		defer runtime.UnlockOSThread()
+		latest.Lock()
 		err := cmd.Start()
+		if err == nil {
+			latest.p = p
+		}
+		latest.Unlock()
 		started <- err
 		if err == nil {
 			p.reap()
@@ -84,7 +97,7 @@ func Start(cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// reap collects exited children until there is none.
+// reap collects exited children until there is none, or until a later Process has taken over.
 func (p *Process) reap() {
 	for {
 		awaitChild()
@@ -94,11 +107,8 @@ func (p *Process) reap() {
 		if err == syscall.ECHILD {
 			break
 		}
-		if pid == p.cmd.Process.Pid && !p.hasExited() {
-			p.result = status
-			p.exitedAt = CurrentMoment()
-			p.ignoredAtExit = command.ignored
-			close(p.exited)
+		if recordExit(pid, status, command.ignored) != p {
+			return
 		}
 	}
 	// Where orphans cannot be adopted, they are still in the command's group.
@@ -106,6 +116,21 @@ func (p *Process) reap() {
 		time.Sleep(pollInterval)
 	}
 	close(p.ended)
+}
+
+// recordExit records the exit of a child if that is the command of the latest Process, and returns that Process. The
+// reaper of an earlier one can have collected the child.
+func recordExit(pid int, status syscall.WaitStatus, ignored signalSet) *Process {
+	latest.Lock()
+	defer latest.Unlock()
+	p := latest.p
+	if pid == p.cmd.Process.Pid && !p.hasExited() {
+		p.result = status
+		p.exitedAt = CurrentMoment()
+		p.ignoredAtExit = ignored
+		close(p.exited)
+	}
+	return p
 }
 
 // AdoptError returns why this process cannot adopt orphans, or nil.
