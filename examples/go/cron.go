@@ -10,12 +10,10 @@ import (
 )
 
 // once runs one period's work on one machine. The lock holder checks whether the work is done, does
-// it, and records that. Failed work is not recorded, so another machine can retry it.
+// it, and records that. Failed work is not recorded, so the next machine in the lock's queue retries it.
 func once(ctx context.Context, pool *client.Pool, name, period, machine string, work func(context.Context) error) (err error) {
-	hold, err := pool.Mutex("cron:"+name, 0).TryLock(ctx)
-	if errors.Is(err, client.ErrHeld) {
-		return nil // another run holds the lock
-	} else if err != nil {
+	hold, err := pool.Mutex("cron:"+name, 0).Lock(ctx)
+	if err != nil {
 		return err
 	}
 	defer func() {

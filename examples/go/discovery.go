@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -48,58 +47,28 @@ func register(ctx context.Context, pool *client.Pool, service, address string) e
 // runDiscover prints the addresses of all instances, read from one snapshot.
 func runDiscover(ctx context.Context, pool *client.Pool, args []string) error {
 	instances, _, err := pool.List(ctx, servicePrefix(args[0]))
-	for _, address := range distinct(addressesByKey(instances)) {
+	for _, address := range addresses(instances) {
 		fmt.Println(address)
 	}
 	return err
 }
 
-func addressesByKey(instances []client.KeyValue) map[string]string {
-	addresses := map[string]string{}
+// addresses returns each address once, in order. An instance that has restarted after a crash has two
+// keys until its earlier lease expires.
+func addresses(instances []client.KeyValue) (all []string) {
 	for _, instance := range instances {
 		if !instance.Omitted { // A collection is no address.
-			addresses[instance.Key] = instance.Value
+			all = append(all, instance.Value)
 		}
 	}
-	return addresses
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
-// distinct returns each address once, in order. An instance that has restarted after a crash has two
-// keys until its earlier lease expires.
-func distinct(addresses map[string]string) []string {
-	return slices.Compact(slices.Sorted(maps.Values(addresses)))
-}
-
-// runFollow prints the addresses of all instances after each change, until it is interrupted.
+// runFollow prints the addresses of all instances at first and after each change, until it is interrupted.
 func runFollow(ctx context.Context, pool *client.Pool, args []string) error {
-	show := func(addresses []string) { fmt.Println(addresses) }
-	return repeat(ctx, func() error { return follow(ctx, pool, args[0], show) })
-}
-
-// follow calls update with the addresses of all instances, at first and after each change. The watch
-// starts at the timestamp of the list, so it misses no change. If it falls behind the retained history,
-// follow returns ErrCollected, and the caller must start over.
-func follow(ctx context.Context, pool *client.Pool, service string, update func(addresses []string)) error {
-	instances, at, err := pool.List(ctx, servicePrefix(service))
-	if err != nil {
-		return err
-	}
-	addresses := addressesByKey(instances)
-	update(distinct(addresses))
-	for commit, err := range pool.Watch(ctx, servicePrefix(service), at) {
-		if err != nil {
-			return err
-		}
-		for _, change := range commit.Changes {
-			if change.Deleted || change.Omitted {
-				delete(addresses, change.Key)
-			} else {
-				addresses[change.Key] = change.Value
-			}
-		}
-		update(distinct(addresses))
-	}
-	return nil
+	show := func(instances *client.Mirror) { fmt.Println(addresses(instances.List())) }
+	return repeat(ctx, func() error { return mirror(ctx, pool, servicePrefix(args[0]), show) })
 }
 
 // repeat calls attempt again after each recoverable error, until ctx ends. The pause is random, so
@@ -121,5 +90,5 @@ func repeat(ctx context.Context, attempt func() error) error {
 
 // recoverable reports whether an outage or a pause of the process can cause err.
 func recoverable(err error) bool {
-	return errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrCollected) || client.Unchanged(err) || client.Uncertain(err)
+	return errors.Is(err, client.ErrLost) || client.Unchanged(err) || client.Uncertain(err)
 }

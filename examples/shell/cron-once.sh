@@ -1,22 +1,27 @@
 #!/bin/sh
 # Cron that runs once: the same crontab on every machine, and one of them does each run. If it fails, another retries.
 #
-#   * * * * *  cron-once.sh NAME COMMAND [ARGUMENT...]
+#   0 3 * * *  cron-once.sh NAME COMMAND [ARGUMENT...]
 #
-# PERIOD names the run; by default it is the minute. Clocks that differ by less than half a period do no harm.
-name=$1 period=${PERIOD:-$(date -u +%Y-%m-%dT%H:%M)}
+# PERIOD names the run; by default it is the minute in which cron has started it. The other machines wait for the lock, also
+# through an outage, and then find the run done or do it themselves. Runs never overlap, so one that is slow delays the next.
+name=${1:?name the job} period=${PERIOD:-$(date -u +%Y-%m-%dT%H:%M)}
 shift
-# -E 0: another machine is running it. Under the lock, check whether the run is done; if not, do it and record that.
-exec kahuna lock "cron:$name" -E 0 -- sh -c '
+: "${1:?give a command}"
+exec kahuna lock "cron:$name" --wait forever --quiet -- sh -c '
 	done=$1
 	shift
-	kahuna kv get "$done" >/dev/null 2>&1
-	case $? in
-	0) exit 0 ;;
-	1) ;; # not done yet
-	*) exit 69 ;;
-	esac
+	# Both requests are harmless to repeat. 69 and 74 mean that a node has failed. A long outage ends the lock, and thus this loop.
+	insist() {
+		while :; do
+			message=$("$@" 2>&1) && return
+			case $? in
+			1) return 1 ;;
+			69 | 74) sleep 1 ;;
+			*) echo "$message" >&2 && exit 65 ;;
+			esac
+		done
+	}
+	insist kahuna kv get "$done" && exit
 	"$@" || exit
-	# A node can fail during this write, and repeating it is harmless.
-	record() { kahuna kv set "$done" "$KAHUNA_LOCK_OWNER" --ttl 48h >/dev/null; }
-	record || record || record' sh "cron/$name/$period" "$@"
+	insist kahuna kv set "$done" "$KAHUNA_LOCK_OWNER" --ttl 720h' sh "cron/$name/$period" "$@"

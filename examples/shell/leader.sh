@@ -12,11 +12,11 @@
 name=$1
 shift
 while :; do
-	kahuna lock "$name" --wait 12h --ttl 10s -- \
+	kahuna lock "$name" --wait forever --ttl 10s -- \
 		kahuna lease --key "$name=${LEADER_VALUE:-$(uname -n)}" --ttl 10s -- "$@"
 	code=$?
 	case $code in
-	69 | 74 | 75) sleep 1 ;; # no server, lock lost or wait timed out: retry
+	69 | 74) sleep 1 ;; # an outage has ended the leadership: campaign again
 	*) exit $code ;;
 	esac
 done

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Service discovery: keeps an entry for one instance while the command runs. The entry is attached to a lease, so it goes
-# when the command exits, or 10 s after its machine dies. If the lease is lost, the command is stopped (exit code 74).
+# when the command exits, or 10 s after its machine dies. The command outlasts an outage, and is then listed again.
 #
 #   register.sh SERVICE HOST:PORT COMMAND [ARGUMENT...]
 #   kahuna kv list service/SERVICE/ | cut -f 2 | sort -u    # all addresses, from one snapshot
@@ -11,4 +11,4 @@ set -e
 service=$1 address=$2
 shift 2
 id=$(od -An -N8 -tx8 /dev/urandom)
-exec kahuna lease --key "service/$service/${id##* }=$address" --ttl 10s -- "$@"
+exec kahuna lease --key "service/$service/${id##* }=$address" --ttl 10s --on-lost register -- "$@"

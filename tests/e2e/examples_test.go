@@ -124,8 +124,12 @@ func TestExamples(t *testing.T) {
 		e.runs("", 0, "cron", "report", "evening", "m2")
 		expect(t, c, "(nil)", "LOCKINFO", "cron:report")
 		do(t, c, "LOCK", "cron:report", "m1", "60000")
-		e.runs("", 0, "cron", "report", "night", "m1") // concurrently with a run on the same machine
-		expect(t, c, "1", "UNLOCK", "cron:report", "m1")
+		_, out := e.begins(nil, "cron", "report", "night", "m2")
+		awaitLine(t, c, "cron:report", 1)
+		expect(t, c, "1", "UNLOCK", "cron:report", "m1") // That run has failed.
+		if got := e.line(out); got != "ran on m2" {
+			t.Errorf("the second machine prints %q", got)
+		}
 	})
 	t.Run("rate limit", func(t *testing.T) {
 		e := &examples{t, e.s, e.goes}

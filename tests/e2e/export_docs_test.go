@@ -94,6 +94,10 @@ func TestDocumentedSettingsInGit(t *testing.T) {
 	expect(t, c, `+"OK"`, "SET", "config/color", "green")
 	says(apply[1], 0, "1 created, 1 changed, 1 deleted")
 	has("config/", second)
+	sh.Run("git checkout -q HEAD^")
+	says(apply[1], 1, "") // a late job
+	sh.Run("git checkout -q -")
+	has("config/", second)
 
 	says(promote[1], 0, "1 created")
 	says(promote[0], 0, "2 created, 0 changed, 0 deleted, 1 unchanged")

@@ -76,9 +76,12 @@ func TestDocumentedReload(t *testing.T) {
 	expect(t, c, `+"OK"`, "MSET", "config/db", hostileValue, "flags/new", "on", "other", "x")
 	has("loaded.json", both)
 
-	expect(t, c, "1", "HSET", "config/hash", "field", "value")
-	awaitContent(t, log, func(content string) bool { return strings.Contains(content, "a value is not a string") })
+	expect(t, c, "1", "HSET", "config/hash", "field", "\xff")
+	awaitContent(t, log, func(content string) bool { return strings.Contains(content, "a value is missing") })
 	has("app.json", both)
+
+	expect(t, c, "0", "HSET", "config/hash", "field", "text")
+	awaitContent(t, filepath.Join(sh.Dir, "app.json"), func(content string) bool { return strings.Contains(content, `"field": "text"`) })
 
 	expect(t, c, "2", "DEL", "config/hash", "config/db")
 	has("loaded.json", map[string]string{"flags/new": "on"})
