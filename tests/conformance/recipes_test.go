@@ -76,8 +76,11 @@ func TestRecipes(t *testing.T) {
 		name          string
 		fault, repair func()
 	}{
-		{"calm", func() {}, func() { backup = c.backUp() }},
-		{"killed-leader", func() { victim = c.leader(); c.servers[victim].Kill() }, nil},
+		{"calm", func() {}, nil},
+		{"killed-leader", func() {
+			backup, victim = c.backUp(), c.leader()
+			c.servers[victim].Kill()
+		}, nil},
 		{"frozen-leader", func() {
 			c.start(victim)
 			c.awaitHealthy()
@@ -140,7 +143,11 @@ func (r *recipes) services() recipe {
 			began := time.Now()
 			since := r.do("TIMESTAMP").Int
 			r.do("SET", "flag/"+day, "on")
-			want := fmt.Sprint(strings.Fields(r.shell.Run("kahuna kv list --keys-only flag/")))
+			var flags []string
+			for _, entry := range r.do("KPREFIX", "flag/").Parts[1].Parts {
+				flags = append(flags, entry.Parts[0].Text)
+			}
+			want := fmt.Sprint(flags)
 			for _, addr := range addrs {
 				r.await("the flags "+want, func() bool {
 					flags, err := ask(addr)

@@ -70,7 +70,8 @@ func register(ctx context.Context, o Options, pool *client.Pool, keys []Key, log
 
 // isTransient reports whether an outage can have caused an error of firstLease.
 func isTransient(err error) bool {
-	return isOutage(err) || errors.Is(err, client.ErrLost) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	interrupted := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) // by a timeout or the lease's end
+	return isOutage(err) || errors.Is(err, client.ErrLost) || interrupted
 }
 
 func reach(ctx context.Context, pool *client.Pool) error {
