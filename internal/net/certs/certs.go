@@ -26,7 +26,7 @@ type Files struct {
 	// Clients is tls.NoClientCert, tls.VerifyClientCertIfGiven or tls.RequireAndVerifyClientCert.
 	// Without CA it must be tls.NoClientCert.
 	Clients tls.ClientAuthType
-	// Verify returns why the other side would refuse the certificate now. It may be nil.
+	// Verify returns why the other side would refuse the certificate now. It is nil for a client.
 	Verify func(*tls.Config) error
 }
 
@@ -126,9 +126,12 @@ func (s *Source) Problem() (inUse bool, err error) {
 // Leaf returns the certificate of the last Current, or of Load, in DER.
 func (s *Source) Leaf() []byte { return s.current.Load().Certificates[0].Certificate[0] }
 
+// hasCert reports whether there must be a certificate.
+func (f *Files) hasCert() bool { return f.Cert != "" || f.Verify != nil }
+
 func (f *Files) read() (c contents, err error) {
 	var certErr, keyErr, caErr error
-	if f.Cert != "" {
+	if f.hasCert() {
 		c.cert, certErr = reread.File(f.Cert)
 		c.key, keyErr = reread.File(f.Key)
 	}
@@ -143,7 +146,7 @@ func (f *Files) read() (c contents, err error) {
 
 func (f *Files) parse(read contents) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: f.Clients}
-	if f.Cert != "" {
+	if f.hasCert() {
 		pair, err := tls.X509KeyPair(read.cert, read.key)
 		if err != nil {
 			return nil, fmt.Errorf("%s with %s: %w", f.Cert, f.Key, err)
