@@ -46,7 +46,7 @@ type runner struct {
 	started bool
 }
 
-// run implements runFunc. It passes a terminating signal on, waits for the job, and then ends the process by that signal.
+// run implements runFunc. It passes a terminating signal on, waits for the command, and then ends the process by that signal.
 func (r *runner) run(ctx context.Context, input *os.File) (failure, final error) {
 	result, err := lockrun.Run(ctx, r.options, input)
 	r.started = r.started || result.Started

@@ -79,16 +79,28 @@ func TestWatchRunsACommand(t *testing.T) {
 		p.prints("run\nkahuna: the command has failed: exit status 3; it runs again after the next change, or in 1s\n")
 	})
 	t.Run("killed watch", func(t *testing.T) {
-		p := kvServer{t, s.addr}.watch("none/", "(echo ready; read _ <&3; echo survived); exit")
+		s := kvServer{t, s.addr}
+		p := s.watch("big/1", "(echo ready; read _ <&3; wc -c | tr -d ' '); exit")
 		p.prints("ready\n")
 		p.Process.Kill()
-		if rest, err := io.ReadAll(p.out); err != nil || len(rest) > 0 { // The output ends with the last process.
-			t.Errorf("the run printed %q, %v", rest, err)
+		p.Process.Wait()
+		fmt.Fprintln(p.proceed)
+		p.prints(fmt.Sprintln(len(s.output("kv list --json big/1")) + 1))
+	})
+	t.Run("daemon of a cancelled run", func(t *testing.T) {
+		p := kvServer{t, s.addr}.watch("none/", `(trap "" TERM; echo ready; read _ <&3; echo alive) & wait`)
+		p.prints("ready\n")
+		p.Process.Signal(syscall.SIGUSR1) // It does not end the run.
+		p.Process.Signal(syscall.SIGTERM)
+		if state, _ := p.Process.Wait(); state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+			t.Errorf("the watch has ended with %v", state)
 		}
+		fmt.Fprintln(p.proceed)
+		p.prints("alive\n")
 	})
 	t.Run("hung run", func(t *testing.T) {
 		s := kvServer{t, s.addr}
-		p := s.watch("--run-timeout 10ms hung/", "exec 2>/dev/null; grep -c . || { setsid cat <&3 & cat <&3; }")
+		p := s.watch("--run-timeout 10ms hung/", "exec 2>/dev/null; grep -c . || { cat <&3 & cat <&3; }")
 		p.prints("0\n")
 		s.output("kv set hung/1 v")
 		const cause = "the run has delayed a change for --run-timeout of 10ms"

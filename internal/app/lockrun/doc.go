@@ -1,6 +1,6 @@
 // Package lockrun implements `kahuna lock` and `kahuna lease`: it runs a command while holding
 // locks or a lease, which package client acquires and renews. The job is the command with all its
-// descendants. Package proctree finds and signals these processes. `kahuna kv watch` runs its command as such a job too.
+// descendants. Package proctree finds and signals these processes. `kahuna kv watch` runs its command under a guardian too.
 //
 // Invariant: no part of a job that was cancelled or has lost its lock runs beside the next holder.
 // Two processes ensure that:

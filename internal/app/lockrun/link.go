@@ -22,6 +22,8 @@ type jobSpec struct {
 	TTL, Grace time.Duration
 	OnLost     OnLost
 	Expiry     instant
+	// Unheld is set for a job of Run. It has no next holder, so what outlives its command is stopped only after a loss.
+	Unheld bool
 }
 
 type eventKind int

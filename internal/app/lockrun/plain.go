@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"kahuna/internal/app/exit"
@@ -20,10 +21,10 @@ type Result struct {
 }
 
 // Run runs o.Command as a job without a lock, with input as its standard input. If ctx ends, the job is stopped as after a
-// loss, and the cause is printed. Run uses o.Environ and o.Log. The error has not been printed.
+// loss, and the cause is printed. Otherwise Run waits only for the command, also after a signal. It uses o.Environ and o.Log. The error has not been printed.
 func Run(ctx context.Context, o Options, input *os.File) (Result, error) {
 	terminal := OnTerminal()
-	signals := listen(forwarded(terminal))
+	signals := listen(slices.Clone(ending))
 	j := &holder{input: input, terminal: terminal, signals: signals, log: newMessageLog(o.Log)}
 	defer j.log.close()
 	o.Grace, o.OnLost = GraceDefault, Term

@@ -77,7 +77,7 @@ type held struct {
 	noun    string        // "lock", "lease" or "watch"
 	ttl     time.Duration // its length, which for an adopted lease is not Options.TTL
 	environ []string      // describes it to the command
-	release func(context.Context) error
+	release func(context.Context) error // nil for a job of Run
 	// registration is nil without keys.
 	registration *registration
 }
@@ -187,7 +187,7 @@ func (j *holder) runHeld(o Options, h *held) (int, error) {
 		return 0, CannotRun(cmd.Err)
 	}
 	return j.runJob(jobSpec{Path: cmd.Path, Args: cmd.Args, Env: slices.Concat(o.Environ, h.environ), Terminal: j.terminal,
-		Noun: h.noun, TTL: o.TTL, Grace: o.Grace, OnLost: o.OnLost}, h)
+		Noun: h.noun, TTL: o.TTL, Grace: o.Grace, OnLost: o.OnLost, Unheld: h.release == nil}, h)
 }
 
 // CannotRun returns the error for a command that did not start, with the exit code that a shell would give.

@@ -164,7 +164,7 @@ func (w *supervisor) handle(e event) (done bool) {
 
 // holderDied kills the job without a grace period, because a holder that restarts with the same owner gets the lock at once.
 func (w *supervisor) holderDied() {
-	if w.spec.OnLost != Continue {
+	if w.spec.OnLost != Continue && !w.spec.Unheld {
 		w.p.Kill()
 		<-w.p.Ended()
 	}

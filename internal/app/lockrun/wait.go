@@ -49,7 +49,7 @@ func (w *supervisor) commandExited() (done bool) {
 		return false
 	}
 	exitedNormally := w.cancelled == 0 && !w.p.Signaled()
-	if exitedNormally && !w.outerLost {
+	if (exitedNormally || w.spec.Unheld) && !w.outerLost {
 		return true
 	}
 	w.wait = leftoverWait{signalsFrom: time.Now(), noticeAt: time.After(noticeDelay)}
