@@ -105,6 +105,13 @@ func TestLeaseCheck(t *testing.T) {
 	t.Run("hung check delays no renewal", func(t *testing.T) {
 		prints(t, s, "", 0, "lease", "--ttl", "6s", "--grace", "0", "--on-lost", "term", "--key", "hung=v", "--check", "sleep 600", "--check-timeout", "1h", "--", "sleep", "7")
 	})
+	t.Run("under another lease", func(t *testing.T) {
+		// The outer command is the inner kahuna, and the service stops it.
+		const service = `trap 'exit 0' TERM; echo "id=$KAHUNA_LEASE_ID"; kill $(cat "$0"); sleep 600 & wait`
+		inner := []string{"sh", "-c", `echo $$ >"$1"; exec "$0" lease --key inner=v --check false --check-interval 1h -- sh -c "$2" "$1"`,
+			program, filepath.Join(t.TempDir(), "pid"), service}
+		prints(t, s, "id=\n", 0, append([]string{"lease", "--"}, inner...)...)
+	})
 	t.Run("refused key", func(t *testing.T) {
 		prints(t, s, "", 65, "lease", "--key", strings.Repeat("k", 9000)+"=v", "--check", "true", "--", "echo", "started")
 	})

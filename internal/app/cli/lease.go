@@ -59,7 +59,7 @@ func leaseCommand() *cli.Command {
 		&cli.DurationFlag{Name: "check-interval", Usage: "time between the starts of two checks", Value: time.Second},
 		&cli.DurationFlag{Name: "check-timeout", Usage: "time after which a check is killed and counts as a failure", Value: 5 * time.Second},
 		&cli.DurationFlag{Name: "drain", Usage: "time between the removal of the keys and the command's signal, so that balancers can follow",
-			DefaultText: fmt.Sprint(lockrun.DrainDefault, " with --check")},
+			DefaultText: fmt.Sprint(lockrun.DrainDefault, " with --check, except under another lock or lease")},
 		graceFlag(),
 		&cli.StringFlag{Name: "on-lost", Usage: "action when the lease is lost: term, kill, continue or register", Value: string(lockrun.Term),
 			DefaultText: "register with --check and without --id, otherwise term"},
@@ -93,7 +93,9 @@ func leaseCommand() *cli.Command {
 func setRegistration(c *invocation, o *lockrun.Options, keys keyList) (err error) {
 	o.Check, err = checkOption(c, keys)
 	o.Drain = c.Duration("drain")
-	if c.IsSet("check") && !c.IsSet("drain") {
+	// A drain would use up the grace period of a surrounding lock or lease that is lost.
+	nested := c.getenv("KAHUNA_LOCK_TOKEN") != "" || c.getenv("KAHUNA_LEASE_ID") != ""
+	if c.IsSet("check") && !c.IsSet("drain") && !nested {
 		o.Drain = lockrun.DrainDefault
 	}
 	// An adopted lease can have locks, whose loss must stop the command.

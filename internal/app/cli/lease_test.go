@@ -1,11 +1,16 @@
 package cli
 
 import (
+	"flag"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/urfave/cli/v2"
 
 	"kahuna/internal/app/exit"
+	"kahuna/internal/app/lockrun"
 )
 
 func TestCheckFlags(t *testing.T) {
@@ -30,6 +35,32 @@ func TestCheckFlags(t *testing.T) {
 		code, _, log := command(nil, slices.Concat([]string{"lease", "--addr", addr}, c.args, []string{"--", "true"})...)
 		if code != exit.Usage || !strings.Contains(log, c.want) {
 			t.Errorf("%q: exit %d, logged %q, want %q", c.args, code, log, c.want)
+		}
+	}
+}
+
+func TestDefaultsOfARegistration(t *testing.T) {
+	for _, x := range []struct {
+		args, environ string
+		onLost        lockrun.OnLost
+		drain         time.Duration
+	}{
+		{"", "", lockrun.Term, 0},
+		{"--check true", "", lockrun.Register, lockrun.DrainDefault},
+		{"--check true --id 7", "", lockrun.Term, lockrun.DrainDefault},
+		{"--check true --on-lost term --drain 0", "", lockrun.Term, 0},
+		{"--check true", "KAHUNA_LOCK_TOKEN=7", lockrun.Register, 0},
+		{"--check true --drain 1s", "KAHUNA_LEASE_ID=7", lockrun.Register, time.Second},
+	} {
+		set := flag.NewFlagSet("lease", flag.PanicOnError)
+		for _, f := range leaseCommand().Flags {
+			f.Apply(set)
+		}
+		set.Parse(strings.Fields(x.args))
+		o := lockrun.Options{OnLost: lockrun.Term}
+		err := setRegistration(&invocation{Context: cli.NewContext(nil, set, nil), environ: []string{x.environ}}, &o, keyList{{Name: "k"}})
+		if err != nil || o.OnLost != x.onLost || o.Drain != x.drain {
+			t.Errorf("%s with %q: --on-lost %s and --drain %v; error %v", x.args, x.environ, o.OnLost, o.Drain, err)
 		}
 	}
 }

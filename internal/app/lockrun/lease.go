@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"kahuna/client"
@@ -24,6 +26,8 @@ const (
 // the lease in one transaction, runs the command and revokes the lease. Its errors are those of Lock.
 // With o.Check, the keys exist only while that check succeeds.
 func Lease(ctx context.Context, o Options, id int64, keys []Key) error {
+	// The command must not take the lease of a surrounding process for that of these keys.
+	o.Environ = slices.DeleteFunc(slices.Clone(o.Environ), func(entry string) bool { return strings.HasPrefix(entry, "KAHUNA_LEASE_ID=") })
 	return run(ctx, o, func(ctx context.Context, pool *client.Pool, log *messageLog) (*held, error) {
 		if o.OnLost == Register {
 			return register(ctx, o, pool, keys, log)
