@@ -3,7 +3,7 @@
 #
 #   apply-settings.sh PREFIX FILE
 #
-# The key applied/PREFIX has the commit that was last applied, so a restore takes it back together with the settings.
+# The key applied/PREFIX has the commit and the file that were last applied, so a restore takes it back together with the settings.
 # A job for an older commit changes nothing, and exits with 0. A job exits with 1 if its commit is on another branch, or if
 # it would overwrite a manual change.
 set -eu
@@ -22,12 +22,14 @@ if [ -z "${APPLY_SETTINGS_LOCKED:-}" ]; then
 fi
 
 record=applied/${prefix%/} commit=$(git rev-parse HEAD)
+version=$commit:$(git ls-files --full-name --error-unmatch -- "$file")
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
-git show "$commit:./$file" >"$work/new"
+git show "$version" >"$work/new"
 # The first application has an empty base, so it overwrites no key that exists with another value.
 printf '{"kahuna-export":1}\n{"kahuna-export-end":true}\n' >"$work/base"
-if applied=$(kahuna kv get "$record" 2>"$work/error"); then
+if base=$(kahuna kv get "$record" 2>"$work/error"); then
+	applied=${base%%:*}
 	# A CI job may have cloned only its own commit, or have done so before the applied one existed.
 	[ "$(git rev-parse --is-shallow-repository)" = false ] || git fetch -q --unshallow
 	git cat-file -e "$applied^{commit}" 2>/dev/null || git fetch -q origin "$applied"
@@ -36,10 +38,10 @@ if applied=$(kahuna kv get "$record" 2>"$work/error"); then
 		git merge-base --is-ancestor "$commit" "$applied"
 		exit
 	fi
-	git show "$applied:./$file" >"$work/base"
+	git show "$base" >"$work/base"
 else
 	code=$?
 	[ $code = 1 ] || { cat "$work/error" >&2 && exit $code; }
 fi
 kahuna kv import --replace "$prefix" --base "$work/base" --if-held "$work/new"
-kahuna kv set "$record" "$commit" --if-held >/dev/null || exit $(($? == 1 ? 74 : $?))
+kahuna kv set "$record" "$version" --if-held >/dev/null || exit $(($? == 1 ? 74 : $?))

@@ -336,6 +336,7 @@ func (r *recipes) settings() recipe {
 				r.t.Errorf("the setting is %q, and the jobs have exited with %v", got, codes)
 			}
 			if day == "recreation" {
+				r.shell.Run("cd origin; git mv config.jsonl moved.jsonl; git commit -qm move; " + strings.Replace(apply, "config.jsonl", "moved.jsonl", 1))
 				r.do("SET", "config/color", "manual")
 				commit("later")
 				if code, got := r.exits(job("later")), r.do("GET", "config/color").Text; code != 1 || got != "manual" {

@@ -87,6 +87,7 @@ func TestDocumentedSettingsInGit(t *testing.T) {
 
 	write(second)
 	says(apply[0], 1, "-green\n+blue\n")
+	says(apply[1], 1, "diff --git")
 	sh.Run("git commit -am change")
 	expect(t, c, `+"OK"`, "SET", "config/color", "manual")
 	says(apply[1], 1, `"config/color"`)
