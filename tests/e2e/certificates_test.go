@@ -55,7 +55,7 @@ func TestExpiredPeerCertificateIsReported(t *testing.T) {
 	}
 	reports("because its peer-tls-cert-file is unusable", "peer-tls-cert-file: others would refuse this certificate: x509: certificate has expired", true)
 	writeSelfSigned(t, file, time.Now().Add(time.Hour))
-	reports(`"verdict":"healthy"`, "", false)
+	reports(`{"verdict":"healthy"`, "", false)
 	writeSelfSigned(t, file, time.Now().Add(-time.Second))
 	reports("keeps its previous certificate", "has expired", true)
 }
