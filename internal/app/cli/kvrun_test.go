@@ -110,7 +110,7 @@ func TestWatchRunsACommand(t *testing.T) {
 	t.Run("daemons of earlier runs", func(t *testing.T) {
 		s := kvServer{t, s.addr}
 		p := s.watch("daemons/", "(read _ <&3) & echo $!")
-		var daemons [3]int
+		var daemons [20]int
 		for i := range daemons {
 			fmt.Fscanln(p.out, &daemons[i])
 			s.output(fmt.Sprint("kv set daemons/", i, " v"))
