@@ -240,8 +240,10 @@ func (r *registration) repair(ctx context.Context) error {
 	case err != nil:
 		r.reportOnce("cannot check that the keys exist", err)
 	case wanted && len(missing) > 0:
-		r.log.print(fmt.Sprintf("the key %q is missing; writing it again", missing[0].Name))
-		return r.settle(ctx, writeMissingKeys)
+		if err := r.settle(ctx, writeMissingKeys); err != nil { // The keys may be missing because the lease has ended.
+			return err
+		}
+		r.log.print(fmt.Sprintf("the key %q was missing, and has been written again", missing[0].Name))
 	case !wanted && len(attached) > 0:
 		return r.settle(ctx, writeMissingKeys)
 	}

@@ -303,7 +303,7 @@ func TestMissingKeyIsWrittenAgain(t *testing.T) {
 		g.with(func() { g.down, g.listed = nil, false })
 		g.after(3*time.Second, "repair", 1)
 	})
-	if want := "kahuna: cannot check that the keys exist: NOPERM\nkahuna: the key \"k\" is missing; writing it again\n"; messages != want {
+	if want := "kahuna: cannot check that the keys exist: NOPERM\nkahuna: the key \"k\" was missing, and has been written again\n"; messages != want {
 		t.Errorf("the messages are %q", messages)
 	}
 }
