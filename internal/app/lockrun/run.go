@@ -74,9 +74,9 @@ func (unexpiring) RenewUntilReleased()        {}
 // held is what the command runs under.
 type held struct {
 	renewer
-	noun    string        // "lock", "lease" or "watch"
-	ttl     time.Duration // its length, which for an adopted lease is not Options.TTL
-	environ []string      // describes it to the command
+	noun    string                      // "lock", "lease" or "watch"
+	ttl     time.Duration               // its length, which for an adopted lease is not Options.TTL
+	environ []string                    // describes it to the command
 	release func(context.Context) error // nil for a job of Run
 	// registration is nil without keys.
 	registration *registration
