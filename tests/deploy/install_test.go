@@ -52,7 +52,9 @@ func TestInstallFromDeb(t *testing.T) {
 	})
 
 	install, use, _ := strings.Cut(strings.Join(docrun.Blocks(t, page("install.md"), "From a deb", 2), ""), "sudo systemctl enable --now kahuna")
-	sh.Run("mkdir -p ROOT/var/lib/dpkg/{info,updates} && touch ROOT/var/lib/dpkg/status\n" + install)
+	const dependency = `Package: passwd\nStatus: install ok installed\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: useradd\n`
+	sh.Run("mkdir -p ROOT/var/lib/dpkg/{info,updates} && touch ROOT/var/lib/dpkg/info/passwd.list && printf '" + dependency + "' >ROOT/var/lib/dpkg/status\n" + install)
+	expect(t, sh, "dpkg-deb -f dist/*.deb Depends", "passwd\n")
 	checkNotices(t, sh, "gzip -dc ROOT/usr/share/doc/kahuna/THIRD-PARTY-NOTICES.gz")
 	checkManual(t, filepath.Join(system, "usr/share/doc/kahuna"))
 	expect(t, sh, "gzip -dc ROOT/usr/share/man/man1/kahuna.1.gz", `\-\-bootstrap\-expect`)
