@@ -9,9 +9,6 @@ import (
 	"kahuna/internal/net/certs"
 )
 
-// clientCertSetting is the setting of the certificate for clients.
-const clientCertSetting = "tls-cert-file"
-
 // checkCertificate returns why others would refuse the certificate of a setting. source may be nil.
 func checkCertificate(setting string, source *certs.Source) error {
 	if source == nil {
@@ -29,7 +26,7 @@ func (k *kahunaNode) watchCertificates(ctx context.Context, forClients *certs.So
 	sources := []struct {
 		setting string
 		*certs.Source
-	}{{health.PeerCertificate, k.peerCertificates}, {clientCertSetting, forClients}}
+	}{{health.PeerCertificate, k.peerCertificates}, {health.ClientCertificate, forClients}}
 	logged := map[string]bool{}
 	for ok := true; ok; ok = clock.Pause(ctx, secretPollInterval) {
 		var unusable []health.UnusableCertificate

@@ -22,7 +22,7 @@ import (
 // starting or others from connecting to it. It writes nothing and binds no port, so it can run beside the server.
 func Check(cfg *config.Config) error {
 	source, tlsErr := loadServerTLS(cfg, zerolog.Nop())
-	tlsErr = cmp.Or(tlsErr, checkCertificate(clientCertSetting, source))
+	tlsErr = cmp.Or(tlsErr, checkCertificate(health.ClientCertificate, source))
 	_, backupErr := backupPlan(cfg, "")
 	return errors.Join(checkDataDir(cfg.DataDir, mayCreateFiles), checkClaimed(cfg), checkPeerProof(cfg), checkListeners(cfg), tlsErr, backupErr)
 }

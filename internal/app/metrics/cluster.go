@@ -46,9 +46,10 @@ func (c *Collector) clusterMetrics(e *scrape, r *health.Report) {
 // maintenanceMetrics describes the states that a rotation, a replacement or a restart passes through.
 func (c *Collector) maintenanceMetrics(e *scrape, r *health.Report) {
 	e.gauge("cluster_secret_mismatches", "Members that refuse this node's cluster secret on a new connection.", float64(len(r.SecretMismatches)))
-	unusable := e.add("certificate_unusable", "1 if others would refuse the certificate that this node uses, or the one in its files. Otherwise it is absent.", "setting")
-	for _, certificate := range r.UnusableCertificates {
-		unusable.gauge(1, certificate.Setting)
+	unusable := e.add("certificate_unusable", "1 if others would refuse the certificate that this node uses, or the one in its files.", "setting")
+	for _, setting := range []string{health.PeerCertificate, health.ClientCertificate} {
+		named := func(certificate health.UnusableCertificate) bool { return certificate.Setting == setting }
+		unusable.gauge(oneIf(slices.ContainsFunc(r.UnusableCertificates, named)), setting)
 	}
 	missing := map[string]int{} // Names need not be unique, and a disk can be replaced twice.
 	for _, n := range r.Nodes {

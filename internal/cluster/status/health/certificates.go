@@ -2,8 +2,11 @@ package health
 
 import "fmt"
 
-// PeerCertificate is the setting of the certificate for connections between nodes.
-const PeerCertificate = "peer-tls-cert-file"
+// The settings of the certificates that a node presents to its peers and to its clients.
+const (
+	PeerCertificate   = "peer-tls-cert-file"
+	ClientCertificate = "tls-cert-file"
+)
 
 // UnusableCertificate describes a certificate of a node that its peers or clients would refuse.
 type UnusableCertificate struct {
