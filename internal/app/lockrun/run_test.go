@@ -31,6 +31,20 @@ func serveWithDelays(c net.Conn, delays map[string]time.Duration) {
 	}
 }
 
+// poolWithDelays returns a pool whose connections go to serveWithDelays. closePool also waits for their end.
+func poolWithDelays(delays map[string]time.Duration) (pool *client.Pool, closePool func()) {
+	var servers sync.WaitGroup
+	pool = client.NewPool(client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		servers.Go(func() { serveWithDelays(theirs, delays) })
+		return ours, nil
+	}})
+	return pool, func() {
+		pool.Close()
+		servers.Wait()
+	}
+}
+
 func TestLeaseSetupTimeouts(t *testing.T) {
 	const write = 4500 * time.Millisecond
 	for name, test := range map[string]struct {
@@ -44,14 +58,8 @@ func TestLeaseSetupTimeouts(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			delays := map[string]time.Duration{"GRANT": test.grant, "RENEW": write, "COMMIT": test.commit,
 				"PING": 0, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0}
-			var servers sync.WaitGroup
-			defer servers.Wait()
-			pool := client.NewPool(client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
-				ours, theirs := net.Pipe()
-				servers.Go(func() { serveWithDelays(theirs, delays) })
-				return ours, nil
-			}})
-			defer pool.Close()
+			pool, closePool := poolWithDelays(delays)
+			defer closePool()
 			began := time.Now()
 			lease, err := grantOrAdopt(t.Context(), pool, 0, 0)
 			if err == nil {
@@ -134,14 +142,8 @@ func TestRegistrationStartsWithoutACluster(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			delays := map[string]time.Duration{"PING": x.ping, "GRANT": x.grant, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0, "COMMIT": 0}
-			var servers sync.WaitGroup
-			defer servers.Wait()
-			pool := client.NewPool(client.Options{Addrs: []string{"fake"}, Dial: func(context.Context, string, string) (net.Conn, error) {
-				ours, theirs := net.Pipe()
-				servers.Go(func() { serveWithDelays(theirs, delays) })
-				return ours, nil
-			}})
-			defer pool.Close()
+			pool, closePool := poolWithDelays(delays)
+			defer closePool()
 			log, began := newMessageLog(io.Discard), time.Now()
 			defer log.close()
 			h, err := register(t.Context(), Options{TTL: time.Minute}, pool, []Key{{"k", "v"}}, log)
