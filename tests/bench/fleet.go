@@ -149,8 +149,8 @@ func (r *fleetRun) idleRound(ctx context.Context) error {
 		round.Metrics[report.NodesCPUPercent] += 100 * share
 	}
 	round.Metrics[report.BusiestCPUPercent] = 100 * slices.Max(used.cpu)
-	if len(used.written) > 0 {
-		round.Metrics[report.NodeWrittenKB] = slices.Max(used.written) / 1000
+	if used.written != nil {
+		round.Metrics[report.NodeWrittenKB] = *used.written / 1000
 	}
 	round.Metrics[report.Connections] = float64(files-r.filesBefore) / size
 	round.Metrics[report.InstanceKiB] = float64(r.grownBytes) / 1024 / size

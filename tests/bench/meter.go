@@ -22,6 +22,10 @@ type meter struct {
 type counters struct {
 	server, client *system.Usage
 	nodes          []system.Usage // of each server process
+	written        int64
+	writtenOK      bool
+	stored         float64
+	storedOK       bool
 	syncs          float64
 	syncsOK        bool
 	logged         float64
@@ -38,6 +42,7 @@ func (c *counters) readUsage(inst *system.Instance) {
 			c.nodes = append(c.nodes, u)
 		}
 	}
+	c.written, c.writtenOK = inst.Written()
 	if u, err := system.ReadUsage(os.Getpid()); err == nil {
 		c.client = &u
 	}
@@ -52,6 +57,7 @@ func (c *counters) readSyncs(ctx context.Context, inst *system.Instance) {
 // readLogged is called before the workers start and after they have ended.
 func (c *counters) readLogged(ctx context.Context, inst *system.Instance) {
 	c.logged, c.loggedOK = inst.Logged(ctx)
+	c.stored, c.storedOK = inst.Stored(ctx)
 }
 
 // roundOf computes the metrics of a round.
@@ -75,6 +81,9 @@ func roundOf(r load.Result, m meter) report.Round {
 	if m.begin.loggedOK && m.end.loggedOK {
 		out.Metrics[report.Logged] = (m.end.logged - m.begin.logged) / float64(r.All)
 	}
+	if m.begin.storedOK && m.end.storedOK {
+		out.Metrics[report.StoredBytes] = (m.end.stored - m.begin.stored) / float64(r.All)
+	}
 	return out
 }
 
@@ -82,9 +91,9 @@ func roundOf(r load.Result, m meter) report.Round {
 func (m meter) add(out report.Metrics, ops float64) {
 	if m.begin.server != nil && m.end.server != nil {
 		out[report.ServerCPU] = microseconds(m.end.server.CPU-m.begin.server.CPU) / ops
-		if m.begin.server.WrittenBytes >= 0 && m.end.server.WrittenBytes >= 0 {
-			out[report.WrittenBytes] = float64(m.end.server.WrittenBytes-m.begin.server.WrittenBytes) / ops
-		}
+	}
+	if m.begin.writtenOK && m.end.writtenOK {
+		out[report.WrittenBytes] = float64(m.end.written-m.begin.written) / ops
 	}
 	for i := 0; i < len(m.end.nodes) && len(m.end.nodes) == len(m.begin.nodes); i++ {
 		out[report.BusiestCPU] = max(out[report.BusiestCPU], microseconds(m.end.nodes[i].CPU-m.begin.nodes[i].CPU)/ops*float64(max(1, m.clusters)))
@@ -101,8 +110,9 @@ func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Mi
 
 // nodeRates is what the nodes have used during an interval.
 type nodeRates struct {
-	cpu     []float64 // each node's share of one core
-	written []float64 // the bytes per second of each node for which they are known
+	cpu []float64 // each node's share of one core
+	// written is the mean of the nodes' bytes per second, or nil if that is unknown.
+	written *float64
 }
 
 // measureNodes returns what the nodes use during d.
@@ -121,9 +131,9 @@ func measureNodes(ctx context.Context, inst *system.Instance, d time.Duration) (
 	for n, end := range m.end.nodes {
 		begin := m.begin.nodes[n]
 		rates.cpu = append(rates.cpu, (end.CPU-begin.CPU).Seconds()/seconds)
-		if begin.WrittenBytes >= 0 && end.WrittenBytes >= 0 {
-			rates.written = append(rates.written, float64(end.WrittenBytes-begin.WrittenBytes)/seconds)
-		}
+	}
+	if m.begin.writtenOK && m.end.writtenOK {
+		rates.written = new(float64(m.end.written-m.begin.written) / seconds / float64(len(inst.Addrs)))
 	}
 	return rates, nil
 }

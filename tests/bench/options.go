@@ -22,7 +22,8 @@ import (
 const (
 	roundsMax      = 100
 	clientsMax     = 10_000
-	secondsMax     = 600
+	secondsMax     = 3600
+	valueBytesMax  = 1 << 20
 	instancesMax   = 100_000
 	partitionsMax  = 64
 	nodesMax       = 9
@@ -51,6 +52,8 @@ type options struct {
 	size          int // the usual size of the part "growth"
 	sustain       time.Duration
 	rate          float64
+	valueBytes    int           // of the part "cloud"; 0: the default of each row
+	retention     time.Duration // of the part "cloud"; 0: the default of Kahuna
 	quick         bool
 	noIdle        bool
 	kahuna        string // path of a built binary; empty: build it
@@ -132,6 +135,8 @@ func parseOptions(args []string, out io.Writer) (options, error) {
 	fs.DurationVar(&o.sustain, "sustain", 40*time.Second, "duration of each pass of the part sustained, in whole seconds")
 	fs.BoolVar(&o.noCollection, "no-collection", false, "skip the second pass of the part sustained")
 	fs.Float64Var(&o.rate, "rate", 0, "open-loop rate of all clients together, in operations or pipelines per second; 0 runs a closed loop, or the default rates of the parts cloud and fleet")
+	fs.IntVar(&o.valueBytes, "value-bytes", 0, "size of the large values in the part cloud (default: 8,000 or 20,000, by workload)")
+	fs.DurationVar(&o.retention, "retention", 0, "Kahuna's history retention in the part cloud; a longer round then includes the collection of old values (default: that of the server)")
 	fs.IntVar(&o.instances, "instances", 1000, "number of instances in the part fleet")
 	fs.IntVar(&o.partitions, "partitions", 1, "number of Kahuna's partitions in the part fleet")
 	fs.IntVar(&o.cpuPercent, "cpu-percent", 50, "the share of its idle CPU time that a node keeps in the fault cpu")
@@ -182,6 +187,10 @@ func (o *options) checkNumbers(seconds float64) error {
 		return fmt.Errorf("--seconds must be 0.1 to %d, got %g", secondsMax, seconds)
 	case !(o.rate >= 0 && o.rate <= rateMax):
 		return fmt.Errorf("--rate must be 0 to %d, got %g", int64(rateMax), o.rate)
+	case o.valueBytes != 0 && (o.valueBytes < workload.ValueBytes || o.valueBytes > valueBytesMax):
+		return fmt.Errorf("--value-bytes must be %d to %d, got %d", workload.ValueBytes, valueBytesMax, o.valueBytes)
+	case o.retention < 0:
+		return fmt.Errorf("--retention must not be negative, got %v", o.retention)
 	case o.clients < 1 || o.clients > clientsMax:
 		return fmt.Errorf("--clients must be 1 to %d, got %d", clientsMax, o.clients)
 	case o.instances < 1 || o.instances > instancesMax:

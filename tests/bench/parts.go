@@ -159,19 +159,24 @@ func (o *options) delayStages() (stages []stage) {
 	return stages
 }
 
+// cloudLiveBytesMax bounds the values that the part "cloud" loads.
+const cloudLiveBytesMax = 200_000_000
+
 // cloudStages measures writes that arrive at random, on capped disks. A row with large values has one long round, which
 // includes flushes and a compaction. Its systems run one after the other, because their disks take gigabytes of memory.
 func (o *options) cloudStages() (stages []stage) {
 	newGroup := func(id string, setup report.Setup, systems ...string) []group {
 		setup.Partitions = 1
 		setup.CappedDisks = true
+		setup.Retention = o.retention
 		setup.Rate = cmp.Or(o.rate, setup.Rate)
 		w := workload.Workload{ID: id, Kind: workload.Put, Clients: o.clients, Pipeline: 1}
 		return []group{{report.Cloud, setup, systems, o.matching([]workload.Workload{w})}}
 	}
 	systems := o.included(system.Kahuna, system.Baseline, system.Etcd, system.ZooKeeper)
 	addRow := func(id string, setup report.Setup) {
-		setup.Keys = workload.Keys
+		setup.ValueBytes = cmp.Or(o.valueBytes, setup.ValueBytes)
+		setup.Keys = min(workload.Keys, cloudLiveBytesMax/setup.ValueBytes)
 		for _, name := range systems {
 			stages = append(stages, stage{rounds: 1, measure: 2 * time.Minute, groups: newGroup(id, setup, name)})
 		}

@@ -240,6 +240,11 @@ func (t *target) prepare(ctx context.Context) error {
 	if _, err := t.arrange(ctx); err != nil {
 		return err
 	}
+	if d := t.group.setup.Retention; d > 0 && t.inst.HasLayout() {
+		if err := t.inst.SetRetention(d); err != nil {
+			return fmt.Errorf("set the retention: %w", err)
+		}
+	}
 	if err := t.driver.Prepare(ctx); err != nil {
 		return fmt.Errorf("load the keys: %w", err)
 	}

@@ -23,8 +23,9 @@ const (
 )
 
 const (
-	imageDir   = "/dev/shm"
-	imageBytes = 20 << 30 // only the written blocks take memory
+	imageDir = "/dev/shm"
+	// imageBytes also bounds the memory of a disk, because a long run writes each of its blocks.
+	imageBytes = 6 << 30
 )
 
 // Disk is a node's mounted file systems and its cgroup.

@@ -23,7 +23,8 @@ const (
 	ServerCPU    Metric = "server_cpu_us_per_op"  // all processes of the system
 	BusiestCPU   Metric = "busiest_cpu_us_per_op" // the process that has used the most, per operation of its cluster
 	ClientCPU    Metric = "client_cpu_us_per_op"  // the bench itself
-	WrittenBytes Metric = "written_bytes_per_op"  // to the storage layer
+	WrittenBytes Metric = "written_bytes_per_op"  // at the device
+	StoredBytes  Metric = "stored_bytes_per_op"   // the growth of Kahuna's stores
 	Syncs        Metric = "fsyncs_per_op"
 	Logged       Metric = "logged_per_op" // as system.Instance.Logged
 	UnitCost     Metric = "us_per_unit"   // in the part Growth: the CPU time of one Cell.Unit

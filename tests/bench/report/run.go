@@ -39,6 +39,7 @@ type Setup struct {
 	SyncDelay   time.Duration `json:"sync_delay_ns,omitempty"` // added to each sync
 	CappedDisks bool          `json:"capped_disks,omitempty"`  // each node has a disk of package disk
 	LogVolume   bool          `json:"log_volume,omitempty"`    // and a second one for its log
+	Retention   time.Duration `json:"retention_ns,omitempty"`  // of Kahuna's history; 0: its default
 	Rate        float64       `json:"rate,omitempty"`          // random arrivals per second in the parts Cloud and Fleet
 	Instances   int           `json:"instances,omitempty"`     // the size of the fleet
 	Spread      bool          `json:"spread,omitempty"`        // Kahuna's instances set client.Options.Spread
@@ -57,12 +58,19 @@ func (s Setup) String() string {
 	if s.Instances > 0 {
 		return text + ", " + s.fleet()
 	}
-	return text + ", " + s.store() + s.volumes() + s.delays()
+	return text + ", " + s.store() + s.volumes() + s.history() + s.delays()
 }
 
 func (s Setup) volumes() string {
 	if s.LogVolume {
 		return ", a volume for the log"
+	}
+	return ""
+}
+
+func (s Setup) history() string {
+	if s.Retention > 0 {
+		return fmt.Sprintf(", %g minutes of history", s.Retention.Minutes())
 	}
 	return ""
 }

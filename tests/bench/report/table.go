@@ -75,19 +75,19 @@ func (r *Report) writeSystems(b *strings.Builder) {
 
 func (r *Report) writeCells(b *strings.Builder) {
 	row(b, "workload", "system", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "server CPU us/op", "client CPU us/op", "written B/op",
-		"fsyncs/op", "logged/op", "x Redis", "x etcd")
-	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 11)...)...)
+		"stored B/op", "fsyncs/op", "logged/op", "x Redis", "x etcd")
+	row(b, append([]string{"---", "---"}, slices.Repeat([]string{"--:"}, 12)...)...)
 	for _, c := range r.allCells() {
 		title := c.Title
 		if c == r.Collecting {
 			title += ", collecting"
 		}
 		if !c.OK() {
-			row(b, append([]string{title, c.System, "FAILED"}, slices.Repeat([]string{"-"}, 10)...)...)
+			row(b, append([]string{title, c.System, "FAILED"}, slices.Repeat([]string{"-"}, 11)...)...)
 			continue
 		}
 		row(b, title, c.System, c.show(OpsPerSecond), c.show(P50Ms), c.show(P99Ms), c.show(P999Ms), c.show(ServerCPU),
-			c.show(ClientCPU), c.show(WrittenBytes), c.show(Syncs), c.show(Logged), r.ratio(c, system.Redis), r.ratio(c, system.Etcd))
+			c.show(ClientCPU), c.show(WrittenBytes), c.show(StoredBytes), c.show(Syncs), c.show(Logged), r.ratio(c, system.Redis), r.ratio(c, system.Etcd))
 	}
 	b.WriteByte('\n')
 }

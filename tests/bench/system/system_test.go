@@ -28,15 +28,6 @@ func TestParseStat(t *testing.T) {
 	}
 }
 
-func TestParseWritten(t *testing.T) {
-	if n := parseWritten([]byte("wchar: 9\nwrite_bytes: 4096\ncancelled_write_bytes: 1\n")); n != 4096 {
-		t.Errorf("%d", n)
-	}
-	if n := parseWritten([]byte("rchar: 9\n")); n != -1 {
-		t.Errorf("without the line: %d, want -1", n)
-	}
-}
-
 func TestSumSyncs(t *testing.T) {
 	text := "# TYPE etcd_disk_wal_fsync_duration_seconds histogram\n" +
 		"etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.001\"} 7\n" +

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kahuna/tests/bench/disk"
 )
 
 // clockTicksPerSecond is USER_HZ, the unit of times in /proc/PID/stat; it is 100 on every Linux
@@ -18,13 +20,25 @@ const clockTicksPerSecond = 100
 
 // Usage is what processes have used since they began.
 type Usage struct {
-	CPU          time.Duration // user and system time
-	WrittenBytes int64         // bytes sent to the storage layer, or -1 if unknown
-	RSSBytes     int64         // resident now
+	CPU      time.Duration // user and system time
+	RSSBytes int64         // resident now
 }
 
 // Usage sums what the processes of the instance have used.
 func (i *Instance) Usage() (Usage, error) { return ReadUsage(i.PIDs()...) }
+
+// Written returns the counter of package disk for the devices of all nodes. Systems that share a device must take turns.
+func (i *Instance) Written() (bytes int64, ok bool) {
+	var dirs []string
+	for n := range i.processes {
+		dirs = append(dirs, i.dataPath(n))
+		if i.System.LogVolume {
+			dirs = append(dirs, logVolumePath(i.dataPath(n)))
+		}
+	}
+	bytes, err := disk.Written(dirs...)
+	return bytes, err == nil
+}
 
 // ReadUsage sums over processes. It is an error where there is no /proc, or when one of the
 // processes is gone.
@@ -37,11 +51,6 @@ func ReadUsage(pids ...int) (Usage, error) {
 		}
 		sum.CPU += u.CPU
 		sum.RSSBytes += u.RSSBytes
-		if u.WrittenBytes < 0 || sum.WrittenBytes < 0 {
-			sum.WrittenBytes = -1
-		} else {
-			sum.WrittenBytes += u.WrittenBytes
-		}
 	}
 	return sum, nil
 }
@@ -58,10 +67,6 @@ func readProcess(pid int) (Usage, error) {
 	}
 	if cpu, ok := exactCPU(pid); ok {
 		u.CPU = cpu
-	}
-	u.WrittenBytes = -1
-	if io, err := os.ReadFile(base + "io"); err == nil { // readable for the same user only, and not in every container
-		u.WrittenBytes = parseWritten(io)
 	}
 	return u, nil
 }
@@ -84,17 +89,6 @@ func parseStat(stat []byte) (Usage, error) {
 	}
 	cpu := time.Duration(n[0]+n[1]) * (time.Second / clockTicksPerSecond)
 	return Usage{CPU: cpu, RSSBytes: n[2] * int64(os.Getpagesize())}, nil
-}
-
-func parseWritten(io []byte) int64 {
-	for line := range strings.Lines(string(io)) {
-		if v, ok := strings.CutPrefix(line, "write_bytes:"); ok {
-			if n, err := strconv.ParseInt(strings.TrimSpace(v), 10, 64); err == nil {
-				return n
-			}
-		}
-	}
-	return -1
 }
 
 // syncCounters names the Prometheus counters that count syncs of files: those of Kahuna's
@@ -125,6 +119,13 @@ func (i *Instance) Logged(ctx context.Context) (sum float64, ok bool) {
 		return parseTransactions(status)
 	}
 	return i.sumOverNodes(ctx, loggedCounter)
+}
+
+var storeGauge = regexp.MustCompile(`(?m)^kahuna_store_bytes (\S+)$`)
+
+// Stored returns the size of the stores of all Kahuna nodes, without what they have only in memory.
+func (i *Instance) Stored(ctx context.Context) (bytes float64, ok bool) {
+	return i.sumOverNodes(ctx, storeGauge)
 }
 
 var pointReadsCounter = regexp.MustCompile(`(?m)^kahuna_listing_point_reads_total (\S+)$`)
