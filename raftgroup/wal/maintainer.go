@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"kahuna/internal/base/fs/fsync"
 )
 
 // maintainer is the maintenance loop. It does the disk work that no call waits for: it preallocates
@@ -113,8 +115,8 @@ func (m *maintainer) makeNext() error {
 
 // pacer returns an Options.afterFill that spreads the zeros over time, so that they leave the disk's bandwidth to the
 // writer's syncs. It pauses only while the zeros stay well ahead of what the log has written since startBytes.
-func (m *maintainer) pacer(startBytes uint64) func(filled int64) error {
-	return func(filled int64) error {
+func (m *maintainer) pacer(startBytes uint64) func(*os.File, int64) error {
+	return func(f *os.File, filled int64) error {
 		l := m.log
 		l.mu.Lock()
 		ahead := uint64(filled) > 4*(l.stats.Bytes-startBytes)
@@ -123,6 +125,9 @@ func (m *maintainer) pacer(startBytes uint64) func(filled int64) error {
 		l.mu.Unlock()
 		if !ahead || awaited {
 			return nil
+		}
+		if err := fsync.WriteBack(f); err != nil {
+			return err
 		}
 		select {
 		case <-time.After(fillPause):

@@ -24,7 +24,7 @@ const (
 	watermarkInterval = time.Second // minimum time between lazy watermark writes
 	retryInterval     = time.Second // between preallocation attempts on a full disk
 
-	fillPause = 125 * time.Millisecond // after fillBytes, which makes 32 MiB/s
+	fillPause = 8 * time.Millisecond // after fsync.PieceBytes of zeros, which makes about 32 MiB/s
 
 	cacheEntries = 4096
 	cacheBytes   = 16 << 20 // data and extensions of all groups
@@ -32,7 +32,7 @@ const (
 	reserveMaxBytes = 8 << 20   // reserved for urgent records when there is no next segment
 	passMaxBytes    = 256 << 10 // copied by one pass of collection
 	fillBytes       = 4 << 20   // zeros written between two syncs of a new segment
-	fillPieceBytes  = 16 << 10  // zeros per write call
+	fillWriteBytes  = 16 << 10  // zeros per write call
 )
 
 // The largest call ends within 32 bits of the start of the largest segment.
@@ -60,8 +60,8 @@ type Options struct {
 	OnFault func(error)
 
 	syncDirectory func(*os.File) error
-	// afterFill, unless it is nil, is called between the synced parts of a new segment, with the bytes so far.
-	afterFill func(filled int64) error
+	// afterFill, unless it is nil, is called after each fsync.PieceBytes of a new segment but the last, with the bytes so far.
+	afterFill func(f *os.File, filled int64) error
 }
 
 func (o Options) withDefaults() (Options, error) {

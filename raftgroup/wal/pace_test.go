@@ -8,15 +8,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"kahuna/internal/base/fs/fsync"
 	"kahuna/internal/base/testutil/disktest"
 )
 
 // The disk takes no virtual time, so only pauses count.
 func TestNextSegmentIsFilledSlowlyUnlessItIsNeeded(t *testing.T) {
-	const parts = 6
+	const parts = 96
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
-		l, err := Open(Options{Dir: dir, SegmentBytes: parts * fillBytes, Sync: func(*os.File) error { return nil }})
+		l, err := Open(Options{Dir: dir, SegmentBytes: parts * fsync.PieceBytes, Sync: func(*os.File) error { return nil }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +48,7 @@ func TestNextSegmentIsFilledSlowlyUnlessItIsNeeded(t *testing.T) {
 			least, most time.Duration // in pauses
 		}{
 			{"the start", awaitNext, 0, 0},
-			{"a light load", func() { beginSegment(); awaitNext() }, parts - 3, parts},
+			{"a light load", func() { beginSegment(); awaitNext() }, parts - 16, parts},
 			{"a heavy load", func() { beginSegment(); write(32); awaitNext() }, 0, 1},
 			{"a writer that waits", func() { beginSegment(); beginSegment() }, 0, 0},
 			{"another segment", func() { awaitNext(); beginSegment() }, 0, parts},

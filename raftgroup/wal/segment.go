@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"kahuna/internal/base/fs/diskfree"
+	"kahuna/internal/base/fs/fsync"
 )
 
 const (
@@ -100,29 +101,29 @@ func writeSynced(f *os.File, b []byte, off int64, sync func(*os.File) error) err
 }
 
 // fill writes zeros and syncs periodically, so that a batch's sync never waits for the whole
-// segment. It writes small pieces because Linux caches a file in units as large as the writes, and
+// segment. Its write calls are small because Linux caches a file in units as large as the writes, and
 // each later sync processes whole dirty units.
 func (o Options) fill(f *os.File, from, to int64) error {
 	if err := diskfree.Allocate(f, from, to-from); err != nil {
 		return err
 	}
-	zeros := make([]byte, min(fillPieceBytes, to-from))
-	for off, synced := from, from; off < to; {
+	zeros := make([]byte, min(fillWriteBytes, to-from))
+	for off := from; off < to; {
 		n, err := f.WriteAt(zeros[:min(int64(len(zeros)), to-off)], off)
 		if err != nil {
 			return err
 		}
-		if off += int64(n); off-synced < fillBytes && off < to {
-			continue
+		off += int64(n)
+		filled := off - from
+		if filled%fillBytes == 0 || off == to {
+			err = o.Sync(f)
 		}
-		err = o.Sync(f)
-		if err == nil && o.afterFill != nil && off < to {
-			err = o.afterFill(off - from)
+		if err == nil && o.afterFill != nil && filled%fsync.PieceBytes == 0 && off < to {
+			err = o.afterFill(f, filled)
 		}
 		if err != nil {
 			return err
 		}
-		synced = off
 	}
 	return nil
 }

@@ -8,6 +8,10 @@ import (
 	"syscall"
 )
 
+// PieceBytes is how much background work should write between two calls of WriteBack, so that the sync of another file does
+// not wait long behind it. A volume of 125 MB/s takes 2 ms for it.
+const PieceBytes = 256 << 10
+
 // Sync makes the contents of a file or the entries of a directory durable.
 func Sync(path string) error {
 	f, err := os.Open(path)
