@@ -4,7 +4,7 @@
 //
 // A Workload runs the clients and holds the mixed workload: registers, counters, locks, sequences,
 // timestamps and transfers. Appends, Bank, Queue, Journal, Stream, Historical, ReplicaReads, Cache,
-// Feed, Expiry, TTLLocks, Leases, Guards, ReusedOwners, LockChanges and Archive add further steps and
+// Feed, Expiry, TTLLocks, Leases, Guards, ReusedOwners, LockChanges, LargeValues and Archive add further steps and
 // checks. Their Finish methods run after the clients have stopped, and the caller retries them
 // until they return nil.
 //

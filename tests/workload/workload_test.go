@@ -20,3 +20,15 @@ func TestParseList(t *testing.T) {
 		t.Errorf("garbage was skipped: %v", got)
 	}
 }
+
+func TestLargeValueCheck(t *testing.T) {
+	k := largeKey{acked: 7, unknown: []int{3}}
+	whole := largeValue(7)
+	for value, want := range map[string]bool{
+		whole: true, largeValue(3): true, largeValue(6): false, "": false, whole[:len(whole)-1]: false, whole[:900] + "x" + whole[901:]: false,
+	} {
+		if k.mayHold(value) != want {
+			t.Errorf("a value of %d bytes that begins with %.9q should be accepted: %t", len(value), value, want)
+		}
+	}
+}

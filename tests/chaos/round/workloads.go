@@ -64,7 +64,7 @@ func (r *Round) StartAll(partitions int, upgrading bool) error {
 	r.startBasic(1)
 	appends, contended, journal, bank := workload.NewAppends(w), workload.NewContendedAppends(w), workload.NewJournal(w), workload.NewBank(w)
 	historical, replicas, expiry := workload.NewHistorical(w), workload.NewReplicaReads(w), workload.NewExpiry(w)
-	owners, locks := workload.NewReusedOwners(w), workload.NewLockChanges(w, from)
+	owners, locks, large := workload.NewReusedOwners(w), workload.NewLockChanges(w, from), workload.NewLargeValues(w)
 	shared := r.Traps().SharedCommits()
 	countShared := func(*workload.Client) error {
 		w.Count(workload.SharedCommits, r.Traps().SharedCommits()-shared)
@@ -77,13 +77,15 @@ func (r *Round) StartAll(partitions int, upgrading bool) error {
 	r.start(2, 120*ms, bank.Read)
 	r.start(1, 100*ms, historical.Step)
 	r.start(1, 80*ms, expiry.Step)
+	r.start(1, 150*ms, large.Step)
 	r.start(6, 100*ms, locks.Step)
 	r.start(4, 300*ms, locks.Uncontended)
 	for range 2 {
 		r.start(1, 100*ms, owners.NewStep())
 		w.Go(r.newClient(framework.ClusterPort), 60*ms, replicas.NewStep())
 	}
-	r.finishers = append(r.finishers, countShared, appends.Finish, contended.Finish, journal.Finish, bank.Finish, expiry.Finish, locks.Finish, locks.Clear)
+	r.finishers = append(r.finishers, countShared, appends.Finish, contended.Finish, journal.Finish, bank.Finish, expiry.Finish, large.Finish,
+		locks.Finish, locks.Clear)
 	r.checkers = append(r.checkers, appends.Check, contended.Check, journal.Check, bank.Check, historical.Check, replicas.Check, owners.Check, locks.Check)
 	feeds := []*workload.Feed{
 		workload.NewFeed(w, w.Prefix(), from),
@@ -98,7 +100,7 @@ func (r *Round) StartAll(partitions int, upgrading bool) error {
 		"dependencies ww": 5, "dependencies wr": 5, "dependencies rw": 5,
 		"bank transfers": 5, "bank reads": 10, "historical reads": 10, "replica reads": 10, "cache hits": 10, "invalidations": 5,
 		"expiring keys": 5, "feed pages": 10, "feed changes": 50, "acked around faults": 1,
-		"LOCK done": 10, "UNLOCK done": 5, "lock versions: grant": 10,
+		"LOCK done": 10, "UNLOCK done": 5, "lock versions: grant": 10, "large values read": 5,
 	}
 	maps.Copy(r.minimums, owners.Minimums())
 	maps.Copy(r.minimums, journal.Minimums(partitions))
