@@ -52,6 +52,7 @@ func (p *pipelined) bytes(n op.Name) (bytes int) {
 	for i := range p.writes {
 		value := p.writes[i].Value
 		bytes += replaceBytes(n, &old, len(value))
+		// Only the last version becomes the current record, so each value is written once, even if it is inline.
 		old = stored{Value: value, chunks: uint64(len(value))}
 	}
 	return bytes

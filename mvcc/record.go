@@ -16,7 +16,10 @@ const (
 	// chunks, so that replacing one copies only its header to the history, and a log entry of small
 	// writes always makes a small batch.
 	inlineBytesMax = 1 << 10
-	chunkBytes     = 512 << 10
+	// inlineNodeBytesMax replaces inlineBytesMax for the heads and pages of collections from cluster version 11 on. It admits every node
+	// of a tree, so that the write buffer absorbs their overwrites, and their old versions are filed and packed.
+	inlineNodeBytesMax = 3 << 10
+	chunkBytes         = 512 << 10
 	// RowBytes is an upper bound of the size of a stored row, including Badger's overhead, without
 	// the name and value.
 	RowBytes = 128
@@ -184,6 +187,30 @@ func decodeCurrent(key, value []byte) (n op.Name, s stored, err error) {
 		s, err = decode(value)
 	}
 	return n, s, err
+}
+
+func inCollection(space op.Space, t op.Type) bool { return space == op.SpacePage || t.IsCollection() }
+
+// InCollection is storage.Options.InCollection.
+func InCollection(space op.Space, version []byte) bool {
+	record := storage.TrimFiled(version)
+	return len(record) > 2 && inCollection(space, op.Type(record[2]&^(typeFlushed|typeEnded)))
+}
+
+// isInline reports whether a new version keeps its value in its record.
+func isInline(v op.ClusterVersion, n op.Name, r *Record) bool {
+	if v >= op.V11 && inCollection(n.Space, r.Type) {
+		return len(r.Value) <= inlineNodeBytesMax
+	}
+	return len(r.Value) <= inlineBytesMax
+}
+
+// inlineBytes returns an upper bound of the size of the value in the stored record. It is part of the replicated rules.
+func (s *stored) inlineBytes() int {
+	if s.chunks > 0 {
+		return min(len(s.Value), inlineBytesMax)
+	}
+	return len(s.Value)
 }
 
 func chunkCount(bytes uint64) uint16 { return uint16((bytes + chunkBytes - 1) / chunkBytes) }

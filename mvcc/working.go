@@ -340,7 +340,7 @@ func (w *Working) PutIntents(to Writer, txn op.TxnID, primary op.Name) error {
 		if r.pipelined != nil {
 			old = &r.pipelined.base
 		}
-		bytes += min(len(old.Value), inlineBytesMax) + len(i.write.Value) + len(i.write.Events) +
+		bytes += old.inlineBytes() + len(i.write.Value) + len(i.write.Events) +
 			rowBytes(r.name, 3+int(chunkCount(uint64(len(i.write.Value))))) + rowBytes(primary, 1)
 		largest = max(largest, resolved)
 	}

@@ -113,7 +113,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 	if n.Space == op.SpaceIdem && next.Deleted {
 		w.Batch.Delete(storage.AppendCurrent(nil, n))
 	} else {
-		if len(next.Value) > inlineBytesMax {
+		if !isInline(w.Version, n, &next) {
 			w.putChunks(n, next.TS, next.Value)
 			s.chunks, s.Value = uint64(len(next.Value)), nil
 		}
@@ -130,7 +130,7 @@ func (w Writer) replace(n op.Name, old stored, raw []byte, had bool, next Record
 // replaceBytes returns an upper bound of the batch bytes that replace needs.
 func replaceBytes(n op.Name, old *stored, valueBytes int) int {
 	chunks := int(chunkCount(uint64(valueBytes))) + int(chunkCount(old.chunks))
-	return valueBytes + min(len(old.Value), inlineBytesMax) + rowBytes(n, 4+chunks)
+	return valueBytes + old.inlineBytes() + rowBytes(n, 4+chunks)
 }
 
 // indexName adds a name to the name index if it had no current record. The size estimates cover

@@ -61,6 +61,44 @@ func TestSizeEstimates(t *testing.T) {
 	}
 }
 
+// From version 11 on, a node of a collection stays in its record. Whatever replaces it asks for room for its copy in the history.
+func TestInlineNodes(t *testing.T) {
+	page := op.Name{Space: op.SpacePage, Key: []byte("a"), Sub: []byte("1")}
+	for _, c := range []struct {
+		rules  op.ClusterVersion
+		name   op.Name
+		kind   op.Type
+		bytes  int
+		inline bool
+	}{
+		{op.V10, page, op.TypeString, 1025, false},
+		{op.V10, key("a"), op.TypeList, 1025, false},
+		{op.V11, key("a"), op.TypeString, 1025, false},
+		{op.V11, key("a"), op.TypeList, 3072, true},
+		{op.V11, page, op.TypeString, 3072, true},
+		{op.V11, page, op.TypeString, 3073, false},
+	} {
+		f := newFixtureAt(t, c.rules)
+		var w mvcc.Working
+		w.Reset(f.memory, 10)
+		_, err := w.Put(c.name, mvcc.Record{Type: c.kind, Value: make([]byte, c.bytes)})
+		f.check(errors.Join(err, w.Flush(f.writer())))
+		record := f.memory[string(storage.AppendCurrent(nil, c.name))]
+		isNode := c.name.Space == op.SpacePage || c.kind != op.TypeString
+		if inline := len(f.rows(storage.KindChunk)) == 0; inline != c.inline || mvcc.InCollection(c.name.Space, record) != isNode {
+			t.Errorf("%+v: inline is %t, and InCollection is %t", c, inline, mvcc.InCollection(c.name.Space, record))
+		}
+		w.Reset(f.memory, 20)
+		_, err = w.Delete(c.name)
+		f.check(err)
+		flush := w.Bytes()
+		intent := f.asked(func(to mvcc.Writer) error { return w.PutIntents(to, 20, key("p")) })
+		if min(flush, intent) < len(record) {
+			t.Errorf("%+v: a deletion asks for %d or %d bytes, and copies %d", c, flush, intent, len(record))
+		}
+	}
+}
+
 func TestPipelinedResolveBytes(t *testing.T) {
 	f := newFixture(t).write(10, "a=1")
 	write := op.Write{Name: key("a"), Value: op.EncodePipelinedWrites(nil)}

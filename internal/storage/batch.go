@@ -23,7 +23,8 @@ func (s *Store) NewBatch() *Batch {
 	return &Batch{s: s, own: s.writeSets.Get().(*writeSet)}
 }
 
-// Set writes a key. The batch takes ownership of key and value.
+// Set writes a key. The batch takes ownership of key and value. A chunk must be deleted before it is written again, or else the
+// store notices the garbage only later.
 func (b *Batch) Set(key, value []byte) {
 	if value == nil {
 		value = []byte{}
@@ -38,12 +39,15 @@ func (b *Batch) put(w write) {
 	if b.ended != nil {
 		return
 	}
-	if len(w.value) > b.s.limits.valueBytes {
+	if len(w.value) > b.s.limits.valueBytes || isPointer(w.key, w.value) {
 		b.err = ErrBadEntry
 	}
 	if len(w.key) == 0 || len(w.key) > KeyBytesMax {
 		b.err = ErrBadEntry
 		return
+	}
+	if w.deleted && isChunk(w.key) {
+		b.own.deletedChunks++
 	}
 	b.own.put(w)
 }

@@ -28,6 +28,7 @@ type writeBuffer struct {
 	dead    *DeadSpans
 	live    *liveKeys
 	history *historyFiles
+	values  *valueFiles
 	copies  *Copies
 	// writing is held while a flush writes to Badger, and by other work that writes what it has read from the base.
 	writing chanMutex
@@ -60,7 +61,7 @@ type view struct {
 	live liveindex.View
 	// copied is set if the copies in base are complete, apart from those of the writes in runs.
 	copied bool
-	// files holds the filed versions that are not in runs. floors applies to both.
+	// files holds the filed versions that are not in runs, and the chunks that base points to. floors applies to both kinds of versions.
 	files  *history.Set
 	floors history.Floors
 	// idle, if it is not nil, keeps the iterator of the last forward scan of files for the next one.
@@ -135,9 +136,9 @@ func (p *writeBuffer) tailsAreShort() bool {
 	return len(p.active.tail) <= searchedTailMax && (p.frozen == nil || len(p.frozen.tail) <= searchedTailMax)
 }
 
-// find returns the newest buffered write of a key. If there is none it returns the base, which the
+// find returns the newest buffered write of a key. If there is none it returns a view of the base and the files, which the
 // caller must release.
-func (p *writeBuffer) find(key []byte) (*write, *base) {
+func (p *writeBuffer) find(key []byte) (*write, view) {
 	p.mu.RLock()
 	if p.tailsAreShort() {
 		defer p.mu.RUnlock()
@@ -150,17 +151,18 @@ func (p *writeBuffer) find(key []byte) (*write, *base) {
 	return p.newest(key)
 }
 
-func (p *writeBuffer) newest(key []byte) (*write, *base) {
+func (p *writeBuffer) newest(key []byte) (*write, view) {
 	if w := p.active.find(key); w != nil {
-		return w, nil
+		return w, view{}
 	}
 	if p.frozen != nil {
 		if w := p.frozen.find(key); w != nil {
-			return w, nil
+			return w, view{}
 		}
 	}
 	p.base.refs.Add(1)
-	return nil, p.base
+	p.files.Acquire()
+	return nil, view{base: p.base, files: p.files}
 }
 
 // compacted returns the frozen table as one run. It sorts without holding mu, so that readers are
@@ -200,6 +202,7 @@ func (p *writeBuffer) commit(own *writeSet) error {
 	}
 	p.dead.committing(writes)
 	p.live.committing(writes)
+	p.values.deletions.Add(own.deletedChunks)
 	p.active.put(writes)
 	if p.active.shouldFlush(p.limits) {
 		p.active.sortTail() // this may shrink the table: intents and transaction records are soon deleted
@@ -307,7 +310,7 @@ func (p *writeBuffer) flush() error {
 	return p.fatal.check()
 }
 
-// flushTable writes the frozen table to the history files and Badger, and drops it.
+// flushTable writes the frozen table to the history files, the value files and Badger, and drops it.
 func (p *writeBuffer) flushTable(t *bufferTable) error {
 	if err := p.fatal.check(); err != nil { // Close may have released the directory.
 		return err
@@ -318,6 +321,10 @@ func (p *writeBuffer) flushTable(t *bufferTable) error {
 	}
 	p.writing.lock()
 	defer p.writing.unlock()
+	writes, err = p.values.flush(writes)
+	if err != nil {
+		return err
+	}
 	if err := p.writeThrough(writes); err != nil {
 		return err
 	}
@@ -340,10 +347,10 @@ func (p *writeBuffer) flushTable(t *bufferTable) error {
 
 // get returns the latest committed value of a key. It does not read the history files.
 func (p *writeBuffer) get(key []byte) (value []byte, ok bool, err error) {
-	w, b := p.find(key)
+	w, v := p.find(key)
 	if w != nil {
 		return p.bufferedValue(w)
 	}
-	defer p.release(b)
-	return p.getBase(b, key)
+	defer p.releaseView(v)
+	return p.getStored(v, key)
 }

@@ -386,7 +386,7 @@ func copyDuring(t *testing.T, from string) string {
 	for range 100 {
 		to := disktest.Dir(t)
 		if copyAll(from, to, formatFile) && copyAll(from, to, checkpointFile) && copyAll(from, to, "*.mem") &&
-			copyAll(from, to, "MANIFEST") && copyAll(from, to, "*.sst") && copyAll(from, to, "*.hist") {
+			copyAll(from, to, "MANIFEST") && copyAll(from, to, "*.sst") && copyAll(from, to, "*.hist") && copyAll(from, to, "*.val") {
 			if ids, _, err := badgerx.ReadManifest(to, 0, false); err == nil {
 				if _, err := badgerx.VerifyTables(to, ids); err == nil {
 					return to

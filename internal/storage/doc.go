@@ -12,7 +12,8 @@
 // lag behind it.
 //
 // A flush writes filed versions (historyrows.go) to a history file instead, and lists that file in its
-// transaction. Package history explains why the files follow Badger through a crash.
+// transaction. It likewise appends large chunks to a value file (valuefiles.go). Package history explains why the files follow
+// Badger through a crash.
 //
 // # Recovery
 //
@@ -45,7 +46,7 @@
 //
 // # Fatal errors
 //
-// Each read verifies the parts of the tables and history files on which its result depends, and a scan
+// Each read verifies the parts of the tables and files on which its result depends, and a scan
 // does so before it passes a row to its caller; see badgerx.Reader.
 //
 // The first disk or checksum error stops the store: OnFatal is called once and all later calls

@@ -151,12 +151,14 @@ func (e *engine) walkRows(v view, p span, fn rowFunc) (err error) {
 		if !p.legacy && isLegacy(m.key) {
 			continue
 		}
-		var value []byte
-		if !p.keysOnly {
-			value = m.value
-		}
 		if err := e.checkChecksums(); err != nil {
 			return err
+		}
+		var value []byte
+		if !p.keysOnly {
+			if value, err = e.resolve(v, m.key, m.value); err != nil {
+				return err
+			}
 		}
 		calling = true
 		to, more, err := fn(m.key, value, m.marker)

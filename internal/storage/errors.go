@@ -13,8 +13,8 @@ var (
 	// ErrTooBig is returned for a batch that does not fit in one transaction. Nothing was written,
 	// and the error is not fatal.
 	ErrTooBig = errors.New("storage: the batch exceeds the size of one transaction")
-	// ErrBadEntry is returned for a batch with an empty key, a key longer than KeyBytesMax or a
-	// value above the size limit. Nothing was written, and the error is not fatal.
+	// ErrBadEntry is returned for a batch with an empty key, a key longer than KeyBytesMax, a
+	// value above the size limit, or a chunk that has the form of a history.Pointer. Nothing was written, and the error is not fatal.
 	ErrBadEntry = errors.New("storage: a key is empty or out of order, or a key or value is too long")
 	// ErrNoSpace is returned if the disk is too full: by Open, by CheckSpace, and by all calls after
 	// StopWaiting has ended a wait for space.

@@ -14,7 +14,7 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// The store's own files. All other files in the directory are Badger's, or history files.
+// The store's own files. All other files in the directory are Badger's, history files or value files.
 const (
 	formatFile     = "FORMAT"
 	checkpointFile = "CHECKPOINT"
@@ -24,11 +24,13 @@ const (
 	lockFile       = "STORE-LOCK"
 )
 
-// A store has baseFormat until it first writes the catalog of the history files. historyFormat is the
-// newest that this version reads.
+// A store has baseFormat until it first writes the catalog of the history files. Its first flush at cluster version 11 raises it
+// to valueFormat, which adds value files and packs.
 const (
 	baseFormat    = 2
 	historyFormat = 3
+	valueFormat   = 4
+	newestFormat  = valueFormat
 )
 
 // checkpoint is the content of the CHECKPOINT file: how much of the store is durable.
@@ -104,8 +106,8 @@ func readFormat(dir string) (int, error) {
 	if _, err := fmt.Sscanf(string(b), "store-format %d\n", &found); err != nil || found < 1 {
 		return 0, &DamagedError{File: formatFile, Reason: "invalid format number"}
 	}
-	if found > historyFormat {
-		return found, ErrNewerFormat{Found: found, Known: historyFormat}
+	if found > newestFormat {
+		return found, ErrNewerFormat{Found: found, Known: newestFormat}
 	}
 	return found, nil
 }

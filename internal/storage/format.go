@@ -13,8 +13,8 @@ func ensureFormat(s *Store) (int, error) {
 		return baseFormat, s.writeFormatKey(baseFormat)
 	case len(value) != 1 || value[0] == 0:
 		return 0, &DamagedError{Reason: "the stored format marker is invalid"}
-	case value[0] > historyFormat:
-		return 0, ErrNewerFormat{Found: int(value[0]), Known: historyFormat}
+	case value[0] > newestFormat:
+		return 0, ErrNewerFormat{Found: int(value[0]), Known: newestFormat}
 	case value[0] < baseFormat:
 		return 0, fmt.Errorf("the store has format %d, which is older than release 1.0.0; open it once with release 1.1.0", value[0])
 	}

@@ -110,9 +110,20 @@ type workload struct {
 	keys, valueBytes int
 	// filed adds the writes of writeFiled.
 	filed bool
+	// chunks makes the keys those of chunks.
+	chunks bool
 }
 
-func (h workload) key(i uint64) []byte { return fmt.Appendf(nil, "k%06d", i%uint64(h.keys)) }
+func (h workload) prefix() []byte {
+	if h.chunks {
+		return chunkPrefix
+	}
+	return []byte("k")
+}
+
+func (h workload) key(i uint64) []byte {
+	return fmt.Appendf(nil, "%s%06d", h.prefix(), i%uint64(h.keys))
+}
 
 // writes returns the keys that batch n sets and deletes.
 func (h workload) writes(n uint64) (sets, deletes [][]byte) {
@@ -140,6 +151,9 @@ func (h workload) commit(s *Store, n uint64) error {
 		b.Delete(k)
 	}
 	for _, k := range sets {
+		if h.chunks {
+			b.Delete(k)
+		}
 		b.Set(k, h.value(n))
 	}
 	b.Set([]byte("seq"), number(n))
@@ -200,7 +214,7 @@ func (h workload) check(s *Store) (uint64, error) {
 		}
 	}
 	want, found := h.state(n), 0
-	err = v.Scan([]byte("k"), []byte("l"), false, false, func(k, value []byte) (bool, error) {
+	err = v.Scan(h.prefix(), PrefixEnd(nil, h.prefix()), false, false, func(k, value []byte) (bool, error) {
 		found++
 		at, ok := want[string(k)]
 		if !ok || string(value) != string(h.value(at)) {

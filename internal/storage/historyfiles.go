@@ -3,13 +3,16 @@ package storage
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"kahuna/internal/base/async/notify"
+	"kahuna/internal/base/async/taskgroup"
+	"kahuna/internal/op"
 	"kahuna/internal/storage/badgerx"
 	"kahuna/internal/storage/history"
 )
 
-// catalogPrefix precedes the keys of the catalog of the history files.
+// catalogPrefix precedes the keys of the catalog of the history files and value files.
 var catalogPrefix = []byte{byte(KindFormat), 3}
 
 // fileRecordBytes is the room that a flush needs in its transaction to list its history file.
@@ -24,11 +27,14 @@ type historyFiles struct {
 	fileBytes, fileBytesMax int64
 	fileDir                 *history.Dir
 	compactor               *history.Compactor
-	// format is the store's format. After Open, only the running flush uses it.
-	format int
+	// format is the store's format. After Open, only the running flush changes it.
+	format atomic.Int32
+	// version and inCollection are the options of these names.
+	version      func() op.ClusterVersion
+	inCollection func(op.Space, []byte) bool
 
 	changed chan struct{} // wakes compactLoop
-	stopped chan struct{} // closed when compactLoop has exited
+	stopped chan struct{} // closed when compactLoop and the value collector have exited
 }
 
 // open reads the catalog and maps the files. It precedes all commits and views.
@@ -44,8 +50,27 @@ func (h *historyFiles) open() error {
 		return err
 	}
 	h.fileDir, h.buffer.files, err = history.Open(h.dir, &catalog)
+	if err != nil {
+		return err
+	}
+	h.fileDir.Packs = h.packs
 	h.buffer.floors, h.compactor = catalog.Floors, history.NewCompactor(h, h.fileDir, h.fileBytes, h.fileBytesMax)
-	return err
+	h.buffer.values.flushed = h.fileDir.NewAppender(h.buffer.values.pace)
+	return nil
+}
+
+// packs is history.Dir.Packs. Other versions are not packed, because a listing of the past would decompress a pack for each key.
+func (h *historyFiles) packs(key, value []byte) bool {
+	return h.format.Load() >= valueFormat && h.inCollection != nil && h.inCollection(op.Space(key[1]), value)
+}
+
+// run does the background work on the files until the store is closed or fails.
+func (h *historyFiles) run() {
+	defer close(h.stopped)
+	var running taskgroup.Group
+	running.Go(newCollector(h.store).run)
+	h.compactLoop()
+	running.Wait()
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -65,6 +90,14 @@ func catalogWrites(records []history.Record) (all []write) {
 	return all
 }
 
+// catalogRun returns the writes that apply a change to the catalog.
+func catalogRun(c history.Change) (all run) {
+	for _, w := range catalogWrites(c.Records()) {
+		all = append(all, newRunEntry(&w))
+	}
+	return all
+}
+
 // flush durably writes the filed versions of a flush to a file. It returns the writes for Badger, which
 // list that file in the catalog.
 func (h *historyFiles) flush(all run) (rest run, change history.Change, err error) {
@@ -79,8 +112,11 @@ func (h *historyFiles) flush(all run) (rest run, change history.Change, err erro
 			rest = append(rest, w)
 		}
 	}
-	if len(filed) > 0 || len(all.withPrefix(catalogPrefix)) > 0 {
-		err = h.raiseFormat()
+	switch {
+	case h.version != nil && h.version() >= op.V11:
+		err = h.raiseFormat(valueFormat)
+	case len(filed) > 0 || len(all.withPrefix(catalogPrefix)) > 0:
+		err = h.raiseFormat(historyFormat)
 	}
 	if err != nil || len(filed) == 0 {
 		return rest, change, err
@@ -97,22 +133,22 @@ func (h *historyFiles) flush(all run) (rest run, change history.Change, err erro
 		change, err = h.fileDir.Flush(rows, bytes)
 		return err
 	})
-	for _, w := range catalogWrites(change.Records()) {
-		rest = append(rest, newRunEntry(&w))
-	}
-	return rest, change, err
+	return append(rest, catalogRun(change)...), change, err
 }
 
-// raiseFormat keeps builds that do not know the history files from opening the store.
-func (h *historyFiles) raiseFormat() error {
-	if h.format == historyFormat {
+// raiseFormat keeps builds that do not know a format from opening the store.
+func (h *historyFiles) raiseFormat(to int32) error {
+	if h.format.Load() >= to {
 		return nil
 	}
-	if err := h.space.writeFile("format", 0, func() error { return writeFormat(h.dir, historyFormat) }); err != nil {
+	if err := h.space.writeFile("format", 0, func() error { return writeFormat(h.dir, int(to)) }); err != nil {
 		return err
 	}
-	h.format = historyFormat
-	return h.writeFormatKey(historyFormat)
+	if err := h.writeFormatKey(byte(to)); err != nil {
+		return err
+	}
+	h.format.Store(to)
+	return nil
 }
 
 // wake tells the compactor that the files or floors have changed.
@@ -120,7 +156,6 @@ func (h *historyFiles) wake() { notify.Send(h.changed) }
 
 // compactLoop runs the compactor until the store is closed or fails.
 func (h *historyFiles) compactLoop() {
-	defer close(h.stopped)
 	for h.Err() == nil {
 		worked, err := h.compactOnce()
 		if err != nil && !errors.Is(err, ErrClosed) {
@@ -141,9 +176,6 @@ func (h *historyFiles) compactOnce() (worked bool, err error) {
 	defer h.recoverPanic(nil, &err)
 	return h.compactor.Compact()
 }
-
-// verify is a pass of scrubLoop over the files.
-func (h *historyFiles) verify(yield func(size int64, err error) bool) { history.Verify(h)(yield) }
 
 // Current implements history.Store.
 func (h *historyFiles) Current() (*history.Set, history.Floors) {

@@ -119,7 +119,7 @@ func (e *engine) getIn(v view, key []byte) (value []byte, ok bool, err error) {
 			return value, err == nil, err
 		}
 	}
-	return e.getBase(v.base, key)
+	return e.getStored(v, key)
 }
 
 // getFiled returns a copy of a value in the history files, or nil.

@@ -7,13 +7,16 @@ import (
 )
 
 const (
-	// pacedRate is the rate of compactions that keep up, in bytes per second. It is a quarter of a common cloud volume's.
+	// pacedRate is the rate of background work that keeps up, in bytes per second. It is a quarter of a common cloud volume's.
 	pacedRate = 32 << 20
 	// pacedBacklogMax is the backlog from which compactions do not pause.
 	pacedBacklogMax = 4
 	// pacePoll is the interval at which a paused compaction checks whether it has become urgent.
 	pacePoll = 50 * time.Millisecond
 )
+
+// pacedTime returns how long some bytes take at pacedRate.
+func pacedTime(bytes int64) time.Duration { return time.Duration(bytes) * time.Second / pacedRate }
 
 // pacer spaces the tables that compactions write. Badger would sync a dozen at once, and the syncs of the Raft log would
 // wait behind all of them.
@@ -53,7 +56,7 @@ func pacedInterval(levels []badger.LevelInfo, level0Tables int) time.Duration {
 	if backlog >= pacedBacklogMax {
 		return 0
 	}
-	return time.Duration(outputTableBytes(levels)) * time.Second / pacedRate >> backlog
+	return pacedTime(outputTableBytes(levels)) >> backlog
 }
 
 // outputTableBytes returns the size of the largest tables that a compaction may be writing. Level 0 goes to the base

@@ -15,8 +15,8 @@ import (
 const (
 	// scrubPause precedes each pass over the files.
 	scrubPause = time.Minute
-	// The average rates at which the passes read, in bytes per second. The tables hold the live data, and
-	// have a pass of their own so that a long history does not delay them.
+	// The average rates at which the passes read, in bytes per second. The tables and the value files hold the live data, and
+	// have passes of their own so that a long history does not delay them.
 	tableScrubRate   = 4 << 20
 	historyScrubRate = 1 << 20
 )

@@ -21,7 +21,7 @@ import (
 //   - A Badger transaction claims one table if it may fill the memtable.
 //   - A compaction claims the largest input that any compaction could have. Badger removes the
 //     input only after it has written all output.
-//   - A history file claims its size. It is not written through a mapping, but it must not take the
+//   - A history file, or an addition to a value file, claims its size. It is not written through a mapping, but it must not take the
 //     space that a later claim counts on.
 //
 // Waiting is the last resort, because commits block once the write buffer is full. The owner of the

@@ -8,7 +8,7 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// Span is the inclusive key range and the size of one table.
+// Span is the inclusive key range and the size of one table, or of a part of the value files.
 type Span struct {
 	First, Last []byte
 	Bytes       int64
@@ -16,13 +16,13 @@ type Span struct {
 	CopyBytes int64
 }
 
-// Size returns the total size of the tables and history files. Data that is only in memory is not
+// Size returns the total size of the tables, history files and value files. Data that is only in memory is not
 // counted.
 func (s *Store) Size() (int64, error) {
 	files, _ := s.history.Current()
 	defer files.Release()
 	bytes, err := s.treeBytes()
-	return bytes + files.Bytes(), err
+	return bytes + files.Bytes() + files.ValueBytes(), err
 }
 
 // treeBytes returns the total size of Badger's tables.
@@ -39,6 +39,7 @@ func (e *engine) treeBytes() (bytes int64, err error) {
 
 // TableSizes are sizes in Badger's tables, including the versions that no compaction has dropped yet.
 type TableSizes struct {
+	All    int64
 	Copies int64
 	// KeyRecords is the size of the records that get copies.
 	KeyRecords int64
@@ -48,6 +49,7 @@ type TableSizes struct {
 func (s *Store) TableSizes() (sizes TableSizes, err error) {
 	tables, err := s.extents(keyRange(allCopies()), keyRange(keyRecords()))
 	for _, t := range tables {
+		sizes.All += t.Bytes
 		sizes.Copies += t.Within[0]
 		sizes.KeyRecords += t.Within[1]
 	}
@@ -70,7 +72,7 @@ func (e *engine) extents(ranges ...badgerx.KeyRange) (tables []badgerx.Extent, e
 	return tables, nil
 }
 
-// Spans returns the spans of all tables and history files. Data that is only in memory is not included.
+// Spans returns the spans of all tables, history files and value files. Data that is only in memory is not included.
 func (s *Store) Spans() ([]Span, error) {
 	tables, err := s.extents(keyRange(allCopies()))
 	if err != nil {
@@ -85,7 +87,7 @@ func (s *Store) Spans() ([]Span, error) {
 	files.Extents(func(first, last []byte, bytes int64) {
 		spans = append(spans, Span{First: first, Last: last, Bytes: bytes})
 	})
-	return spans, nil
+	return append(spans, s.buffer.values.spans()...), nil
 }
 
 // Share estimates how many of the span's bytes belong to the positions [from, to). A zero to means

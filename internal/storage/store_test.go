@@ -410,10 +410,10 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	t.Run("file", func(t *testing.T) {
 		dir := t.TempDir()
 		must(t, mustOpen(t, testOptions(dir)).Close())
-		must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 4\n"), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, formatFile), []byte("store-format 5\n"), 0o600))
 		before := fingerprint(t, dir)
 		_, err := Open(testOptions(dir))
-		if want := (ErrNewerFormat{Found: 4, Known: historyFormat}); !errors.Is(err, want) {
+		if want := (ErrNewerFormat{Found: 5, Known: newestFormat}); !errors.Is(err, want) {
 			t.Fatal(err)
 		}
 		if fingerprint(t, dir) != before {
@@ -427,7 +427,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		b.Set(formatKey, []byte{7})
 		must(t, b.Commit())
 		must(t, s.Close())
-		if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNewerFormat{Found: 7, Known: historyFormat}) {
+		if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNewerFormat{Found: 7, Known: newestFormat}) {
 			t.Fatal(err)
 		}
 	})

@@ -26,6 +26,8 @@ type writeSet struct {
 	table  []uint32    // index into writes plus 1, or 0 if free; the length is a power of two
 	sorted bufferTable // orders the first sorted.keys writes for scans
 	bytes  int
+	// deletedChunks counts the deletions of chunks, including those that a later write has replaced.
+	deletedChunks int64
 	// edits and files change the history files. The commit adds their writes to the catalog.
 	edits []history.Edit
 	files history.Change

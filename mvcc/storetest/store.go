@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"kahuna/internal/op"
 	"kahuna/internal/storage"
 	"kahuna/mvcc"
 )
@@ -32,7 +33,8 @@ func AllowLargeBatches(t testing.TB) {
 func Open(t testing.TB, dir string, tune ...func(*storage.Options)) *storage.Store {
 	t.Helper()
 	fault := func(err error) { t.Errorf("the store has a fault: %v", err) }
-	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault, Tombstone: mvcc.Tombstone}
+	options := storage.Options{Dir: dir, Logger: zerolog.Nop(), BootID: "boot", OnFatal: fault, Tombstone: mvcc.Tombstone,
+		InCollection: mvcc.InCollection, Version: func() op.ClusterVersion { return op.Newest }}
 	_, benchmark := t.(*testing.B)
 	if !largeBatches && !benchmark {
 		options.MemTableBytes = smallMemTableBytes
@@ -50,12 +52,12 @@ func Open(t testing.TB, dir string, tune ...func(*storage.Options)) *storage.Sto
 }
 
 // Reopen closes a store and opens it again.
-func Reopen(t testing.TB, s *storage.Store, dir string) *storage.Store {
+func Reopen(t testing.TB, s *storage.Store, dir string, tune ...func(*storage.Options)) *storage.Store {
 	t.Helper()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return Open(t, dir)
+	return Open(t, dir, tune...)
 }
 
 // Pair is a stored key with its value.

@@ -141,7 +141,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 			if b, err := os.ReadFile(path); err != nil || !strings.HasPrefix(string(b), "store-format ") {
 				t.Fatalf("the store's format is %q, %v", b, err)
 			}
-			writeFile(t, path, "store-format 4\n")
+			writeFile(t, path, "store-format 5\n")
 		}},
 		{"node", fmt.Sprint(version + 1), func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "node.json")

@@ -3,11 +3,14 @@ package gc_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
@@ -211,6 +214,30 @@ func TestHistoryIsMeasuredFarBelowTheLimit(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		if bytes := n.Stats().GC.HistoryBytes; bytes < 90_000 || bytes > 100_000 {
 			t.Errorf("the history has %d bytes, want nine versions of 10 kB", bytes)
+		}
+	})
+}
+
+// The space of large values comes back without a forced compaction, which would stall writes and free nothing.
+func TestLargeValuesNeedNoCompaction(t *testing.T) {
+	longtest.SkipIfShort(t)
+	var compactions atomic.Int64
+	tune := func(cfg *node.Config) {
+		cfg.GC.Retention = testRetention
+		cfg.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+			if message == "forced compaction finished" {
+				compactions.Add(1)
+			}
+		}))
+	}
+	quietNode(t, tune, func(t *testing.T, n *node.Node) {
+		const keys, valueBytes = 40, 200_000
+		for i := range 4 * keys {
+			clustertest.Do(t, n, clustertest.Set(fmt.Sprint(i%keys), strings.Repeat("v", valueBytes)))
+		}
+		time.Sleep(2 * testRetention)
+		if size := n.Stats().StoreBytes; size < keys*valueBytes || size > keys*valueBytes*3/2 || compactions.Load() > 0 {
+			t.Errorf("after %d forced compactions, the store has %d bytes", compactions.Load(), size)
 		}
 	})
 }

@@ -173,15 +173,17 @@ func (c *Collector) maybeCompact() {
 	if garbage < compactBytesMin {
 		return
 	}
-	worthwhile := c.deps.Disk.StoreLow() || garbage >= c.sizeWithoutCopies()/4
+	tables, store := c.sizesWithoutCopies()
+	worthwhile := c.deps.Disk.StoreLow() || min(garbage, tables) >= store/4 // The rest is in value files, which the store frees by itself.
 	if worthwhile && c.deps.Store.ForceCompaction() {
 		c.compactedAt = freed
 	}
 }
 
-// sizeWithoutCopies returns the size of the store's own data. A freed record also frees its copy, which no counter includes.
-func (c *Collector) sizeWithoutCopies() int64 {
-	size, _ := c.deps.Store.Size() // A store that has failed refuses the compaction too.
-	tables, _ := c.deps.Store.TableSizes()
-	return size - tables.Copies
+// sizesWithoutCopies returns the size of the store's own data, in its tables and in all files. A freed record also frees its copy,
+// which no counter includes.
+func (c *Collector) sizesWithoutCopies() (tables, store int64) {
+	store, _ = c.deps.Store.Size() // A store that has failed refuses the compaction too.
+	sizes, _ := c.deps.Store.TableSizes()
+	return sizes.All - sizes.Copies, store - sizes.Copies
 }

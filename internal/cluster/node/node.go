@@ -151,7 +151,7 @@ func (n *Node) openStorage() (err error) {
 	store := cfg.Store
 	store.Dir, store.BootID, store.KeepTableBuffers = filepath.Join(cfg.DataDir, "store"), cfg.BootID, cfg.keepsTableBuffers()
 	store.DiskFree, store.Logger, store.OnFatal = cfg.DiskFree, cfg.Logger, n.fatal
-	store.Tombstone = mvcc.Tombstone
+	store.Tombstone, store.InCollection, store.Version = mvcc.Tombstone, mvcc.InCollection, cfg.Identity.Pinned
 	store.LiveIndexBytesMax = cmp.Or(store.LiveIndexBytesMax, cfg.share(32))
 	n.store, err = storage.Open(store)
 	if err != nil {

@@ -18,7 +18,7 @@ const (
 
 	pageReadWork  = 8
 	pageWriteWork = 15
-	chunkWork     = 6 // for a page above chunkedBytes, which the store keeps in two rows
+	chunkWork     = 6 // for a page above chunkedBytes
 	decodeWork    = 2 // decoding or encoding a node
 	seekWork      = 1
 	editWork      = 3 // changing the nodes of a path

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kahuna/internal/base/testutil/disktest"
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/op"
 	"kahuna/internal/storage"
@@ -178,15 +179,30 @@ func TestClearRemovesFiledVersions(t *testing.T) {
 	}
 }
 
+// pinnedReplica returns a replica at a version, whose data directory is pinned to that version.
+func pinnedReplica(t *testing.T, v op.ClusterVersion) (r *replica, restart func()) {
+	r = &replica{t: t, dir: disktest.Dir(t), now: 1000, rules: v}
+	pinned := func(o *storage.Options) { o.Version = func() op.ClusterVersion { return v } }
+	r.store = storetest.Open(t, r.dir, pinned)
+	if err := Create(r.store, 1, op.Position{}, op.Position{}); err != nil {
+		t.Fatal(err)
+	}
+	r.open(1)
+	return r, func() {
+		r.store = storetest.Reopen(t, r.store, r.dir, pinned)
+		r.open(1)
+	}
+}
+
 // Release 1.1.0 can open the store until a partition is at version 3.
 func TestVersion2FilesNothing(t *testing.T) {
-	r := replicaAt(t, op.V2)
+	r, restart := pinnedReplica(t, op.V2)
 	for _, want := range []string{"store-format 2\n", "store-format 3\n"} {
 		r.one(set("k", "1"))
 		r.safePoint(r.now)
 		r.one(set("k", "2"))
 		r.restoreFrom(r)
-		r.restart()
+		restart()
 		if got, err := os.ReadFile(filepath.Join(r.dir, "FORMAT")); string(got) != want {
 			t.Errorf("at version %v the store has %q: %v", r.Version(), got, err)
 		}
@@ -245,6 +261,45 @@ func TestRecentTombstonesCostNoLookup(t *testing.T) {
 		_, err := mvcc.FindGarbage(unfiledOnly{snap}, op.SpaceKey, op.Position{}, nil, op.Position{}, safe, mvcc.GarbageLimits{Versions: 9, Rows: 9})
 		if (err != nil) != due {
 			t.Errorf("with the safe point at %d: %v", safe, err)
+		}
+	}
+}
+
+// From version 11 on, the history of a queue or a hash takes a fraction of the space, and each version can still be read.
+func TestHistoryOfCollectionsIsSmall(t *testing.T) {
+	const changes = 600
+	key, random := []byte("k"), rand.NewChaCha8([32]byte{})
+	element := func() []byte {
+		b := make([]byte, 40)
+		_, _ = random.Read(b)
+		return b
+	}
+	for name, change := range map[string]func(i int) op.Op{
+		"queue": func(int) op.Op { return &op.ListPush{Key: key, Elements: [][]byte{element()}} },
+		"hash": func(i int) op.Op {
+			return &op.HashSet{Key: key, Fields: []op.Field{{Name: fmt.Append(nil, i*7%300), Value: element()}}}
+		},
+	} {
+		sizes := map[op.ClusterVersion]int64{}
+		for _, version := range []op.ClusterVersion{op.V10, op.V11} {
+			r, restart := pinnedReplica(t, version)
+			values := map[op.Timestamp][]byte{}
+			for i := range changes {
+				r.one(change(i))
+				if i%7 == 0 {
+					values[r.now] = bytes.Clone(r.read(&op.GetRaw{Key: key, Values: true}).Value)
+				}
+			}
+			restart()
+			sizes[version], _ = r.store.Size()
+			for at, want := range values {
+				if r.now = at; len(want) < 40 || !bytes.Equal(r.read(&op.GetRaw{Key: key, Values: true}).Value, want) {
+					t.Fatalf("%s at version %v: the value at %d differs from that of %d bytes", name, version, at, len(want))
+				}
+			}
+		}
+		if sizes[op.V11] > sizes[op.V10]*4/10 {
+			t.Errorf("%s: the store has %d bytes, and %d at version 10", name, sizes[op.V11], sizes[op.V10])
 		}
 	}
 }

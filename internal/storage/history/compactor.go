@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math"
+	"slices"
 	"sync/atomic"
 	"syscall"
 )
@@ -233,7 +234,7 @@ func (c *Compactor) writeFile(it *Iterator, runID, level uint64, size int64) (*f
 	if key == nil {
 		return nil, cmp.Or(err, c.store.Err())
 	}
-	b := newBuilder(runID, level, size)
+	b := c.dir.newBuilder(runID, level, size)
 	for key != nil && !b.full() {
 		b.add(key, value)
 		it.Next()
@@ -258,8 +259,8 @@ func (c *Compactor) writeFile(it *Iterator, runID, level uint64, size int64) (*f
 // discard removes files that were never in the catalog.
 func (c *Compactor) discard(files []*file) (err error) {
 	for _, f := range files {
-		c.dir.unmap(f)
-		err = errors.Join(err, c.dir.remove(&f.fileInfo))
+		c.dir.release(f)
+		err = errors.Join(err, c.dir.remove(f.name()))
 	}
 	return err
 }
@@ -271,7 +272,7 @@ func (c *Compactor) commit(change Change) error {
 	}
 	var rows uint64
 	for _, f := range change.removed {
-		if err := c.dir.remove(&f.fileInfo); err != nil {
+		if err := c.dir.remove(f.name()); err != nil {
 			return err
 		}
 		rows += f.rows
@@ -280,5 +281,20 @@ func (c *Compactor) commit(change Change) error {
 		rows -= f.rows
 	}
 	c.deleted.Add(rows)
+	for _, f := range change.freed {
+		if err := c.dir.remove(f.name()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveValueFiles durably removes sealed value files to which no pointer leads. It may run beside Compact.
+func (c *Compactor) RemoveValueFiles(files []ValueFile) error {
+	for part := range slices.Chunk(files, runFilesMax) {
+		if err := c.commit(Change{freed: part}); err != nil {
+			return err
+		}
+	}
 	return nil
 }

@@ -123,8 +123,8 @@ func TestInterruptedMerge(t *testing.T) {
 				interrupt(s)
 			}
 		}
-		if change, err := s.mergeIntoFiles(); err == nil || !change.Empty() || s.filesOnDisk() != 4 || len(s.dir.mapped) != 4 {
-			t.Errorf("%s: %d files exist and %d are mapped: %v", name, s.filesOnDisk(), len(s.dir.mapped), err)
+		if change, err := s.mergeIntoFiles(); err == nil || !change.Empty() || s.filesOnDisk() != 4 || len(s.dir.inUse) != 4 {
+			t.Errorf("%s: %d files exist and %d are mapped: %v", name, s.filesOnDisk(), len(s.dir.inUse), err)
 		}
 		s.checkAll()
 	}

@@ -2,6 +2,7 @@ package history
 
 import (
 	"errors"
+	"fmt"
 	"iter"
 	"os"
 	"path/filepath"
@@ -11,25 +12,33 @@ import (
 	"kahuna/internal/base/fs/fsync"
 )
 
-// Dir creates, maps and removes the history files in a directory. It is safe for concurrent use.
+// Dir creates, opens and removes the history files and value files in a directory. It is safe for concurrent use.
 type Dir struct {
+	// Packs reports whether a row may be written in a pack. It may be nil, and must be set before the first write.
+	Packs func(key, value []byte) bool
+	// Sync syncs a value file. Tests replace it before the first write.
+	Sync func(*os.File) error
+
 	path   string
 	lastID atomic.Uint64
 
-	mu     sync.Mutex
-	mapped map[*file]struct{}
+	mu    sync.Mutex
+	inUse map[resource]struct{}
 }
 
-// Open maps the files that a durable catalog lists and removes all others, which a crash has left. It
-// verifies the index of each file, but not its blocks. The caller must release the set and close the Dir.
+// resource is the mapping or descriptor of a file.
+type resource interface{ close() }
+
+// Open opens the files that a durable catalog lists and removes all others, which a crash has left. It verifies the index of each
+// history file and the length of each value file, but not their content. The caller must release the set and close the Dir.
 func Open(path string, c *Catalog) (*Dir, *Set, error) {
-	d := &Dir{path: path, mapped: map[*file]struct{}{}}
+	d := &Dir{Sync: (*os.File).Sync, path: path, inUse: map[resource]struct{}{}}
 	files, err := d.openAll(c)
 	if err != nil {
 		d.Close()
 		return nil, nil, err
 	}
-	return d, newSet(d, files), nil
+	return d, newSet(d, files, c.values), nil
 }
 
 func (d *Dir) openAll(c *Catalog) (files []*file, err error) {
@@ -44,17 +53,38 @@ func (d *Dir) openAll(c *Catalog) (files []*file, err error) {
 		listed[info.name()] = true
 		lastID = max(lastID, info.id)
 	}
+	for i := range c.values {
+		f := &c.values[i]
+		if err := d.openValues(f); err != nil {
+			return nil, err
+		}
+		listed[f.name()] = true
+		lastID = max(lastID, f.ID)
+	}
 	for _, in := range c.Floors {
 		lastID = max(lastID, in.cleared) // The ID of a new run must be above all that are cleared.
 	}
 	d.lastID.Store(lastID)
 	present, err := listFiles(d.path)
-	for _, info := range present {
-		if !listed[info.name()] {
-			err = errors.Join(err, d.remove(&info))
+	for _, name := range present {
+		if !listed[name] {
+			err = errors.Join(err, d.remove(name))
 		}
 	}
 	return files, err
+}
+
+// listFiles returns the names of the history files and value files in a directory.
+func listFiles(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		var info fileInfo
+		_, _ = fmt.Sscanf(e.Name(), "%d-%x", &info.id, &info.checksum) // The name of a value file has only the ID.
+		if values := (ValueFile{ID: info.id}); e.Name() == info.name() || e.Name() == values.name() {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
 }
 
 func (d *Dir) open(info fileInfo) (*file, error) {
@@ -62,9 +92,7 @@ func (d *Dir) open(info fileInfo) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.mapped[f] = struct{}{}
+	d.register(f)
 	return f, nil
 }
 
@@ -72,7 +100,7 @@ func (d *Dir) open(info fileInfo) (*file, error) {
 // size is about their total. Calls must not overlap.
 func (d *Dir) Flush(rows iter.Seq2[[]byte, []byte], size int64) (Change, error) {
 	id := d.lastID.Add(1)
-	b := newBuilder(id, 0, size/2) // It takes all rows, even if it is full.
+	b := d.newBuilder(id, 0, size/2) // It takes all rows, even if it is full.
 	for key, value := range rows {
 		b.add(key, value)
 	}
@@ -94,24 +122,31 @@ func (d *Dir) create(id uint64, info fileInfo, content []byte) (*file, error) {
 	return d.open(info)
 }
 
-func (d *Dir) remove(f *fileInfo) error { return os.Remove(filepath.Join(d.path, f.name())) }
+func (d *Dir) remove(name string) error { return os.Remove(filepath.Join(d.path, name)) }
 
-func (d *Dir) unmap(f *file) {
+func (d *Dir) register(r resource) {
 	d.mu.Lock()
-	_, mapped := d.mapped[f]
-	delete(d.mapped, f)
+	defer d.mu.Unlock()
+	d.inUse[r] = struct{}{}
+}
+
+// release closes a resource, unless Close has done so.
+func (d *Dir) release(r resource) {
+	d.mu.Lock()
+	_, open := d.inUse[r]
+	delete(d.inUse, r)
 	d.mu.Unlock()
-	if mapped {
-		f.checker.Unmap()
+	if open {
+		r.close()
 	}
 }
 
-// Close unmaps all files, even those of sets that are not released. Nothing may read them afterwards.
+// Close closes all files, even those of sets that are not released. Nothing may read them afterwards.
 func (d *Dir) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for f := range d.mapped {
-		f.checker.Unmap()
+	for r := range d.inUse {
+		r.close()
 	}
-	clear(d.mapped)
+	clear(d.inUse)
 }

@@ -155,7 +155,7 @@ func TestVerifyFollowsTheCatalog(t *testing.T) {
 		s.edit(0, testSlots, Edit{Clear: true})
 		s.compact()
 	}
-	if len(s.dir.mapped) > 0 {
-		t.Errorf("the pass keeps %d files mapped", len(s.dir.mapped))
+	if len(s.dir.inUse) > 0 {
+		t.Errorf("the pass keeps %d files mapped", len(s.dir.inUse))
 	}
 }

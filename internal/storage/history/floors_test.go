@@ -86,13 +86,14 @@ func TestIsRow(t *testing.T) {
 func TestMalformedCatalogRecords(t *testing.T) {
 	fileKey, fileValue, intervalValue := []byte("\x01\x00\x00\x00\x00\x00\x00\x00\x01"), make([]byte, 6), make([]byte, 2)
 	for name, r := range map[string]Record{
-		"short file key":            {fileKey[:8], fileValue},
-		"short file value":          {fileKey, fileValue[:5]},
-		"long file value":           {fileKey, make([]byte, 7)},
-		"unknown kind":              {[]byte("\x0312345678"), fileValue},
-		"unknown kind, two numbers": {[]byte{3, 0}, intervalValue},
-		"unknown kind, no value":    {[]byte{3, 0}, nil},
-		"interval without a start":  {[]byte{intervalRecord}, intervalValue},
+		"short file key":             {fileKey[:8], fileValue},
+		"short file value":           {fileKey, fileValue[:5]},
+		"long file value":            {fileKey, make([]byte, 7)},
+		"long value of a value file": {[]byte("\x0312345678"), fileValue},
+		"unknown kind":               {[]byte("\x0412345678"), intervalValue},
+		"unknown kind, two numbers":  {[]byte{4, 0}, intervalValue},
+		"unknown kind, no value":     {[]byte{4, 0}, nil},
+		"interval without a start":   {[]byte{intervalRecord}, intervalValue},
 	} {
 		if err := new(Catalog).Add(r); !isDamage(err) {
 			t.Errorf("%s: %v", name, err)

@@ -43,6 +43,8 @@ type testStore struct {
 	// lowDisk makes HasSpareRoom refuse, and refusals counts how often.
 	lowDisk  bool
 	refusals int
+	// packs is Dir.Packs.
+	packs func(key, value []byte) bool
 }
 
 func newTestStore(t *testing.T) *testStore {
@@ -71,6 +73,7 @@ func (s *testStore) open() error {
 	if s.dir != nil {
 		s.dir.Close()
 	}
+	dir.Packs = func(key, value []byte) bool { return s.packs != nil && s.packs(key, value) }
 	s.dir, s.set, s.floors, s.compactor = dir, set, c.Floors, NewCompactor(s, dir, testFileBytes, testFileBytes)
 	return nil
 }
@@ -311,8 +314,20 @@ func randomBound(rnd *rand.Rand, name []byte, now op.Timestamp) []byte {
 // Whatever is flushed, hidden, compacted and reopened, every range has exactly the visible rows.
 func TestAgainstModel(t *testing.T) {
 	longtest.SkipIfShort(t)
+	t.Run("rows", func(t *testing.T) { runModel(t, newTestStore(t)) })
+	t.Run("packs", func(t *testing.T) {
+		s := newTestStore(t)
+		s.packs = func(_, value []byte) bool { return Replaced(value)%16 != 0 }
+		runModel(t, s)
+		if !slices.ContainsFunc(s.set.files, func(f *file) bool { return f.entries < f.rows/2 }) {
+			t.Error("no file has packs")
+		}
+	})
+}
+
+func runModel(t *testing.T, s *testStore) {
 	const names = 60
-	s, rnd, resets := newTestStore(t), rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
+	rnd, resets := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	randomEdit := func() {
 		from := byte(rnd.IntN(testSlots))
 		s.edit(from, from+1+byte(rnd.IntN(testSlots)), Edit{Floor: s.now - min(s.now, 2500), Clear: rnd.IntN(12) == 0})
@@ -374,7 +389,7 @@ func TestAgainstModel(t *testing.T) {
 		}
 	}
 	s.checkAll()
-	if level < 1 || files < 2 || s.filesOnDisk() != len(s.set.files) {
+	if level < 1 || files < 2 && s.packs == nil || s.filesOnDisk() != len(s.set.files) {
 		t.Errorf("runs reached level %d and %d files; %d files are listed and %d exist", level, files, len(s.set.files), s.filesOnDisk())
 	}
 }
@@ -403,7 +418,7 @@ func TestSteadyState(t *testing.T) {
 	s.edit(0, testSlots, Edit{Floor: s.now})
 	before := s.dir.lastID.Load()
 	s.compact()
-	if s.filesOnDisk() != 0 || len(s.dir.mapped) != 0 || s.dir.lastID.Load() != before || s.compactor.Deleted() != 2*kept*40 {
+	if s.filesOnDisk() != 0 || len(s.dir.inUse) != 0 || s.dir.lastID.Load() != before || s.compactor.Deleted() != 2*kept*40 {
 		t.Errorf("%d files are left, %d were written, and %d rows were deleted", s.filesOnDisk(), s.dir.lastID.Load()-before, s.compactor.Deleted())
 	}
 }
@@ -446,8 +461,8 @@ func TestSetOutlivesItsFiles(t *testing.T) {
 		t.Errorf("read %d rows, and %d files are left: %v", len(rows), s.filesOnDisk(), err)
 	}
 	old.Release()
-	if len(s.dir.mapped) != 0 {
-		t.Errorf("%d files are still mapped", len(s.dir.mapped))
+	if len(s.dir.inUse) != 0 {
+		t.Errorf("%d files are still mapped", len(s.dir.inUse))
 	}
 	// The IDs of new runs must not start below the cleared ones again.
 	s.must(s.open())

@@ -23,26 +23,43 @@ func (s *Set) Lookup(floors Floors, key []byte, hint *atomic.Int32) ([]byte, err
 		if r.newest <= at {
 			continue
 		}
-		found, value, err := r.ceiling(buf[:0], key, hash)
+		value, err := r.lookup(buf[:0], key, hash)
 		if err != nil {
 			return nil, err
 		}
-		if Covers(found, value, key) && !floors.hidesIn(r.id, key, Replaced(value)) {
+		if value != nil && !floors.hidesIn(r.id, key, Replaced(value)) {
 			hint.Store(int32(index))
-			return bytes.Clone(value), nil
+			return value, nil
 		}
 	}
 	return nil, nil
 }
 
-// ceiling is TableChecker.Ceiling for the run. It may omit a row whose name does not have the y.Hash hash.
-func (r *run) ceiling(buf, key []byte, hash uint32) (found, value []byte, err error) {
+// lookup returns a copy of the value of the run's row that Covers a key, or nil. hash is the y.Hash of the key's name, and buf
+// is room for a key.
+func (r *run) lookup(buf, key []byte, hash uint32) ([]byte, error) {
 	i := r.find(key)
 	if i == len(r.files) {
-		return nil, nil, nil
+		return nil, nil
 	}
-	if may, err := r.files[i].checker.MayHold(hash); !may {
-		return nil, nil, err
+	f := r.files[i]
+	if may, err := f.checker.MayHold(hash); !may {
+		return nil, err
 	}
-	return r.files[i].checker.Ceiling(buf, key)
+	found, value, err := f.checker.Ceiling(buf, key)
+	if err != nil || !sameName(found, key) {
+		return nil, err
+	}
+	if isPack(value) {
+		p := packPool.Get().(*pack)
+		defer packPool.Put(p)
+		if err := p.decode(f, found, value); err != nil {
+			return nil, err
+		}
+		found, value = p.ceiling(key)
+	}
+	if !Covers(found, value, key) {
+		return nil, nil
+	}
+	return bytes.Clone(value), nil
 }

@@ -61,6 +61,11 @@ func nameBytes(key []byte) int {
 	return n
 }
 
+// sameName reports whether two keys of rows belong to one name.
+func sameName(a, b []byte) bool {
+	return len(a) == len(b) && bytes.HasPrefix(a, b[:len(b)-timestampBytes])
+}
+
 // timestampOf returns the timestamp of a row's key.
 func timestampOf(key []byte) op.Timestamp {
 	return op.Timestamp(^binary.BigEndian.Uint64(key[len(key)-timestampBytes:]))

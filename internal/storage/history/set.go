@@ -10,14 +10,17 @@ import (
 	"kahuna/internal/op"
 )
 
-// Set is the files of the history at one moment. It is immutable and safe for concurrent use. Its
+// Set is the history files and value files at one moment. It is immutable and safe for concurrent use. Its
 // files stay readable until it is released.
 type Set struct {
 	dir   *Dir
 	files []*file // by run, then by key
 	runs  []*run  // oldest first
 	bytes int64
-	refs  atomic.Int64
+	// values is sorted by ID.
+	values     []ValueFile
+	valueBytes int64
+	refs       atomic.Int64
 }
 
 // run is a sequence of files with ascending, disjoint key ranges.
@@ -53,13 +56,17 @@ func (r *run) mayHold(name []byte, hash uint32) (bool, error) {
 	return r.files[i].checker.MayHold(hash)
 }
 
-// newSet returns a set with one reference. It takes ownership of files.
-func newSet(d *Dir, files []*file) *Set {
+// newSet returns a set with one reference. It takes ownership of the slices.
+func newSet(d *Dir, files []*file, values []ValueFile) *Set {
 	slices.SortFunc(files, func(a, b *file) int {
 		return cmp.Or(cmp.Compare(a.runID, b.runID), bytes.Compare(a.table.Smallest(), b.table.Smallest()))
 	})
-	s := &Set{dir: d, files: files}
+	s := &Set{dir: d, files: files, values: values}
 	s.refs.Store(1)
+	for _, f := range values {
+		f.shared.sets.Add(1)
+		s.valueBytes += f.Bytes
+	}
 	first := 0
 	for i, f := range files {
 		f.sets.Add(1)
@@ -74,8 +81,20 @@ func newSet(d *Dir, files []*file) *Set {
 
 // Apply returns the set after a change. The caller must release it.
 func (s *Set) Apply(c Change) *Set {
-	files := slices.Concat(s.files, c.added)
-	return newSet(s.dir, slices.DeleteFunc(files, func(f *file) bool { return slices.Contains(c.removed, f) }))
+	files := slices.DeleteFunc(slices.Concat(s.files, c.added), func(f *file) bool { return slices.Contains(c.removed, f) })
+	values := slices.Clone(s.values)
+	for _, f := range c.extended {
+		if i, listed := findValueFile(values, f.ID); listed {
+			values[i] = f
+		} else {
+			values = slices.Insert(values, i, f)
+		}
+	}
+	for _, f := range c.freed {
+		i, _ := findValueFile(values, f.ID)
+		values = slices.Delete(values, i, i+1)
+	}
+	return newSet(s.dir, files, values)
 }
 
 // Acquire adds a reference to a set that has one.
@@ -88,18 +107,29 @@ func (s *Set) Release() {
 	}
 	for _, f := range s.files {
 		if f.sets.Add(-1) == 0 {
-			s.dir.unmap(f)
+			s.dir.release(f)
+		}
+	}
+	for _, f := range s.values {
+		if f.shared.sets.Add(-1) == 0 {
+			s.dir.release(f.shared)
 		}
 	}
 }
 
-// Bytes returns the total size of the files.
+// Bytes returns the total size of the history files.
 func (s *Set) Bytes() int64 { return s.bytes }
 
-// Files returns the number of files.
+// ValueBytes returns the total size of the value files.
+func (s *Set) ValueBytes() int64 { return s.valueBytes }
+
+// ValueFiles returns the value files. The caller must not modify the result.
+func (s *Set) ValueFiles() []ValueFile { return s.values }
+
+// Files returns the number of history files.
 func (s *Set) Files() int { return len(s.files) }
 
-// Extents calls fn with the inclusive key range and the size of each file.
+// Extents calls fn with the inclusive key range and the size of each history file.
 func (s *Set) Extents(fn func(first, last []byte, bytes int64)) {
 	for _, f := range s.files {
 		fn(f.table.Smallest(), f.table.Biggest(), f.bytes())
