@@ -16,8 +16,9 @@ const (
 	// chunks, so that replacing one copies only its header to the history, and a log entry of small
 	// writes always makes a small batch.
 	inlineBytesMax = 1 << 10
-	// inlineNodeBytesMax replaces inlineBytesMax for the heads and pages of collections from cluster version 11 on. It admits every node
-	// of a tree, so that the write buffer absorbs their overwrites, and their old versions are filed and packed.
+	// inlineNodeBytesMax replaces inlineBytesMax from cluster version 11 on, for pages and for the heads that hold the roots of two trees.
+	// The write buffer then absorbs their overwrites, and their old versions are filed and packed. Any other head above
+	// inlineBytesMax is a whole hash or set. Programs keep many of those, and a scan of the keys would read them all.
 	inlineNodeBytesMax = 3 << 10
 	chunkBytes         = 512 << 10
 	// RowBytes is an upper bound of the size of a stored row, including Badger's overhead, without
@@ -189,17 +190,16 @@ func decodeCurrent(key, value []byte) (n op.Name, s stored, err error) {
 	return n, s, err
 }
 
-func inCollection(space op.Space, t op.Type) bool { return space == op.SpacePage || t.IsCollection() }
-
 // InCollection is storage.Options.InCollection.
 func InCollection(space op.Space, version []byte) bool {
 	record := storage.TrimFiled(version)
-	return len(record) > 2 && inCollection(space, op.Type(record[2]&^(typeFlushed|typeEnded)))
+	return space == op.SpacePage || len(record) > 2 && op.Type(record[2]&^(typeFlushed|typeEnded)).IsCollection()
 }
 
 // isInline reports whether a new version keeps its value in its record.
 func isInline(v op.ClusterVersion, n op.Name, r *Record) bool {
-	if v >= op.V11 && inCollection(n.Space, r.Type) {
+	hasTwoRoots := r.Type == op.TypeSortedSet || r.Type == op.TypeStream
+	if v >= op.V11 && (n.Space == op.SpacePage || hasTwoRoots) {
 		return len(r.Value) <= inlineNodeBytesMax
 	}
 	return len(r.Value) <= inlineBytesMax

@@ -61,7 +61,7 @@ func TestSizeEstimates(t *testing.T) {
 	}
 }
 
-// From version 11 on, a node of a collection stays in its record. Whatever replaces it asks for room for its copy in the history.
+// From version 11 on, a page, and the head of two trees, stays in its record. Whatever replaces it asks for room for its copy in the history.
 func TestInlineNodes(t *testing.T) {
 	page := op.Name{Space: op.SpacePage, Key: []byte("a"), Sub: []byte("1")}
 	for _, c := range []struct {
@@ -72,9 +72,11 @@ func TestInlineNodes(t *testing.T) {
 		inline bool
 	}{
 		{op.V10, page, op.TypeString, 1025, false},
-		{op.V10, key("a"), op.TypeList, 1025, false},
+		{op.V10, key("a"), op.TypeStream, 1025, false},
+		{op.V11, key("a"), op.TypeHash, 1025, false},
 		{op.V11, key("a"), op.TypeString, 1025, false},
-		{op.V11, key("a"), op.TypeList, 3072, true},
+		{op.V11, key("a"), op.TypeSortedSet, 3072, true},
+		{op.V11, key("a"), op.TypeStream, 3072, true},
 		{op.V11, page, op.TypeString, 3072, true},
 		{op.V11, page, op.TypeString, 3073, false},
 	} {

@@ -11,7 +11,7 @@ import (
 	"kahuna/internal/storage/badgerx"
 )
 
-// Linux limits the mappings of a process, and the store maps each table twice and each history file once. Files
+// Linux limits the mappings of a process, and the store maps each table twice and each other file once. Files
 // therefore grow with the store, as far as the memory for building them allows.
 
 // lastLevelTablesMin is the number of tables from which the tables of the last level grow.

@@ -38,13 +38,13 @@ var errNoRoom = errors.New("no room to move chunks")
 //  4. It removes the files after a checkpoint.
 //
 // Only the second scan is needed for safety. It begins after the seal, so it meets every pointer into the files.
-// A snapshot keeps the files that its pointers lead to open.
+// A snapshot keeps the mappings of the files that its pointers lead to.
 type valueCollector struct {
 	*valueFiles
 	history *historyFiles
 	// moved takes the moved chunks. They have outlived their neighbours, and would be moved again if they shared files with new chunks.
 	moved *history.Appender
-	// garbage is what the last round has left in the files that are worth collecting.
+	// garbage is the sum of measuredFile.garbage as of the last round.
 	garbage int64
 }
 
@@ -69,7 +69,7 @@ func (c *valueCollector) run() {
 
 // isDue reports whether the deletions since the last round may have raised the garbage above its limit.
 func (c *valueCollector) isDue() bool {
-	garbage := min(c.garbage+c.deletions.Load()*c.chunkBytesMax.Load(), c.bytes())
+	garbage := min(c.garbage+c.sizes.largest(c.deletions.Load()), c.bytes())
 	return garbage >= c.garbageMin() && garbage >= c.garbageMax()
 }
 
@@ -87,14 +87,17 @@ func (c *valueCollector) garbageMax() int64 {
 }
 
 func (c *valueCollector) round() error {
-	deletions := c.deletions.Swap(0)
-	c.garbage += deletions * c.chunkBytesMax.Load() // This stands if the round ends early.
-	if err := c.buffer.flush(); err != nil {
+	c.deletions.Store(0)
+	if err := c.buffer.flush(); err != nil { // The scan must see the deletions that were counted.
 		return err
 	}
 	files, err := c.measure()
 	if err != nil {
 		return err
+	}
+	c.garbage = 0
+	for _, f := range files {
+		c.garbage += f.garbage()
 	}
 	picked, left := c.pick(files)
 	if len(picked) > 0 {
@@ -130,6 +133,7 @@ func (c *valueCollector) measure() (files []measuredFile, err error) {
 	set.Release()
 	live := map[uint64]int64{}
 	var sample keySample
+	c.forgetSizes()
 	err = c.scan(func(_ view, key []byte, p history.Pointer) (cost int64, err error) {
 		live[p.File()] += p.Bytes()
 		c.count(&sample, key, p.Bytes())
@@ -145,12 +149,19 @@ func (c *valueCollector) measure() (files []measuredFile, err error) {
 	return files, nil
 }
 
+// forgetSizes precedes a scan that counts all chunks again. It waits for a flush that has counted chunks which Badger does not have yet.
+func (c *valueCollector) forgetSizes() {
+	c.buffer.writing.lock()
+	defer c.buffer.writing.unlock()
+	c.sizes.clear()
+}
+
 // pick returns the files to free, and the garbage in the others. It takes those without a live chunk, which need no room, and
 // then the emptiest ones.
 func (c *valueCollector) pick(files []measuredFile) (picked []history.ValueFile, left int64) {
+	left = c.garbage
 	smallBytes, smallFiles := c.fileBytesMin()/4, 0
 	for _, f := range files {
-		left += f.garbage()
 		if f.Bytes < smallBytes {
 			smallFiles++
 		}

@@ -54,14 +54,14 @@ func keepChunks(t *testing.T, s *Store, n int, keep func(int) bool) (live int64)
 	return live
 }
 
-// openValueFiles returns how many value files of a directory the process has open.
+// openValueFiles returns how many mappings of a directory's value files the process has.
 func openValueFiles(t *testing.T, dir string) (n int) {
-	entries, err := os.ReadDir("/proc/self/fd")
+	mappings, err := os.ReadFile("/proc/self/maps")
 	if err != nil {
 		t.Skip(err)
 	}
-	for _, e := range entries {
-		if path, _ := os.Readlink("/proc/self/fd/" + e.Name()); strings.HasPrefix(path, dir+"/") && strings.Contains(path, ".val") {
+	for line := range strings.Lines(string(mappings)) {
+		if strings.Contains(line, dir+"/") && strings.Contains(line, ".val") {
 			n++
 		}
 	}
@@ -125,13 +125,21 @@ func TestGarbageOfEarlierRunIsCollected(t *testing.T) {
 	})
 }
 
-// Without deletions, the collector does not scan.
+// The collector does not scan for new chunks, nor for a few deletions, even if one chunk is far larger than the deleted ones.
 func TestCollectorRests(t *testing.T) {
 	withValueStore(t, func(t *testing.T, s *Store) {
 		putChunks(t, s, 0, 300)
 		keepChunks(t, s, 300, func(i int) bool { return i%2 == 0 })
 		before := s.RowsScanned()
 		putChunks(t, s, 300, 900)
+		set(t, s, "b-large", string(make([]byte, 10*testChunkBytes)))
+		must(t, s.Checkpoint(nil))
+		b := s.NewBatch()
+		for i := 300; i < 360; i++ {
+			key, _ := numberedChunk(i)
+			b.Delete(key)
+		}
+		must(t, b.Commit())
 		time.Sleep(30 * time.Second)
 		if rows := s.RowsScanned() - before; rows > 0 {
 			t.Errorf("the collector has scanned %d rows", rows)
@@ -191,6 +199,24 @@ func TestMoveLosesToAFlush(t *testing.T) {
 		requireChunks(t, s, 60)
 		if !raced {
 			t.Error("nothing was moved")
+		}
+	})
+}
+
+// Readers stop using a file before the collector removes it, and not only at the next flush.
+func TestMoveShowsItsPointers(t *testing.T) {
+	withValueStore(t, func(t *testing.T, s *Store) {
+		putChunks(t, s, 0, 1)
+		key, value := numberedChunk(0)
+		pointer := func() []byte {
+			p, _, err := s.getBase(s.buffer.base, key)
+			must(t, err)
+			return p
+		}
+		old := pointer()
+		must(t, newCollector(s).move([]movedChunk{{key, old, value}}))
+		if bytes.Equal(pointer(), old) || get(t, s, string(key)) != string(value) {
+			t.Errorf("the pointer is %x, and was %x", pointer(), old)
 		}
 	})
 }

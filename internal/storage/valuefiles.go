@@ -11,7 +11,7 @@ import (
 const (
 	// separatedBytesMin is the size of the smallest chunk that leaves Badger. Only the last chunk of a value can be smaller.
 	separatedBytesMin = 1 << 10
-	// A value file is full at 1/valueFileShare of all of them, so that a large store needs few descriptors. It is freed only
+	// A value file is full at 1/valueFileShare of all of them, so that a large store needs few mappings. It is freed only
 	// as a whole, so a small store needs small files.
 	valueFileShare    = 32
 	valueFileBytesMax = 128 << 20
@@ -27,8 +27,9 @@ type valueFiles struct {
 	buffer *writeBuffer
 	// flushed takes the chunks of flushes. It is guarded by buffer.writing.
 	flushed *history.Appender
-	// deletions counts the chunks that commits have deleted since the collector last looked. chunkBytesMax bounds the size of each.
-	deletions, chunkBytesMax atomic.Int64
+	// deletions counts the chunks that commits have deleted since the collector last looked. sizes bounds what that has freed.
+	deletions atomic.Int64
+	sizes     sizeHistogram
 	// sample holds the places of the live chunks in the key space.
 	sample keySample
 }
@@ -65,7 +66,7 @@ func (e *engine) getStored(v view, key []byte) (value []byte, ok bool, err error
 }
 
 // flush replaces the large chunks among the writes of a flush by pointers, and adds the record of their file. The caller
-// holds buffer.writing until the result is in Badger.
+// holds buffer.writing until the result is in Badger. The record is smaller than what one pointer saves.
 func (f *valueFiles) flush(writes run) (run, error) {
 	if f.buffer.history.format.Load() < valueFormat {
 		return writes, nil
@@ -124,12 +125,10 @@ func (f *valueFiles) append(to *history.Appender, values [][]byte) (pointers []h
 	return pointers, catalogRun(change), nil
 }
 
-// count adds a live chunk to a sample, and raises chunkBytesMax to its size.
+// count adds a live chunk to a sample, and to sizes.
 func (f *valueFiles) count(s *keySample, key []byte, bytes int64) {
 	s.add(key, bytes, f.fileBytesMin()/8)
-	for known := f.chunkBytesMax.Load(); bytes > known; known = f.chunkBytesMax.Load() {
-		f.chunkBytesMax.CompareAndSwap(known, bytes)
-	}
+	f.sizes.add(bytes)
 }
 
 // bytes returns the total size of the value files.

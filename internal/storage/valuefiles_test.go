@@ -321,7 +321,7 @@ func TestDamagedValueFile(t *testing.T) {
 	info, err := os.Stat(paths[1])
 	must(t, err)
 	flipLast := func(t *testing.T, path string) { damageInPlace(t, path, info.Size()-1) }
-	truncate := func(t *testing.T, path string) { must(t, os.Truncate(path, info.Size()-1)) }
+	truncate := func(t *testing.T, path string) { must(t, os.Truncate(path, info.Size()-10_000)) }
 	remove := func(t *testing.T, path string) { must(t, os.Remove(path)) }
 	scan := func(s *Store) error {
 		v := s.Snapshot()

@@ -39,11 +39,11 @@ var sizingRows = []sizingRow{
 // sizeAfter repeats some commands, and returns the size of the store after a restart has flushed it.
 func sizeAfter(s *simulated, commands string, times int) int64 {
 	c := s.dial(0)
-	fixed := strings.NewReplacer("$owner", strings.Repeat("o", 30), "$queue", strings.Repeat("q", 38), "$job", strings.Repeat("j", 200),
+	fixed := strings.NewReplacer("$owner", strings.Repeat("o", 30), "$queue", strings.Repeat("q", 38),
 		"$lease", plain(c.do("LEASE GRANT 600000")))
 	for i := range times {
 		varying := strings.NewReplacer("$old", fmt.Sprintf("order:%032d", i%10), "$new", fmt.Sprintf("order:%016x%016x", rand.Uint64(), rand.Uint64()),
-			"$now", fmt.Sprint(time.Now().UnixMilli()))
+			"$job", strings.Map(func(rune) rune { return 'a' + rand.N[rune](26) }, strings.Repeat("j", 200)), "$now", fmt.Sprint(time.Now().UnixMilli()))
 		for line := range strings.SplitSeq(varying.Replace(fixed.Replace(commands)), ";") {
 			c.do(line)
 			time.Sleep(2 * time.Millisecond) // Writes within one millisecond can share a row of the change index.

@@ -3,21 +3,15 @@ package badgerx
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"math/bits"
-	"os"
-	"path/filepath"
 	"runtime/debug"
 	"sort"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/dgraph-io/badger/v4/fb"
 	"github.com/dgraph-io/badger/v4/y"
-	"golang.org/x/sys/unix"
 )
 
 // Badger's format of a table (Builder.finishBlock and Builder.Done in package table):
@@ -47,8 +41,7 @@ const (
 // therefore verifies it once, and then keeps a sum of each entry and of each chunk of the filter. These
 // take about a thousandth of the table's size.
 type TableChecker struct {
-	path  string
-	data  []byte
+	Mapping
 	index atomic.Pointer[tableIndex] // nil until the first check
 }
 
@@ -64,61 +57,13 @@ type tableIndex struct {
 	probes     int
 }
 
-// MapTable maps a table. The mapping needs no file descriptor. The caller must call Unmap.
+// MapTable maps a table. The caller must call Unmap.
 func MapTable(path string) (*TableChecker, error) {
-	t := &TableChecker{path: path}
-	in, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, t.damaged(0, "the file is missing")
-	}
+	m, err := MapFile(path)
 	if err != nil {
 		return nil, err
 	}
-	defer in.Close()
-	info, err := in.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if info.Size() == 0 {
-		return nil, t.damaged(0, "the file is empty")
-	}
-	t.data, err = unix.Mmap(int(in.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
-	if err != nil {
-		return nil, fmt.Errorf("storage: cannot map %s: %w", path, err)
-	}
-	return t, nil
-}
-
-// Data returns the mapped file.
-func (t *TableChecker) Data() []byte { return t.data }
-
-// Unmap releases the mapping. Nothing may use the table afterwards.
-func (t *TableChecker) Unmap() {
-	_ = unix.Munmap(t.data) // It fails only for memory that is not mapped.
-}
-
-func (t *TableChecker) damaged(offset int, reason string) error {
-	return &DamagedError{File: filepath.Base(t.path), Offset: int64(offset), Reason: reason}
-}
-
-// endAccess ends an access to the mapping that began with debug.SetPanicOnFault(true). It must be
-// deferred. It converts a panic to an error: a damaged index points outside itself, and the kernel
-// reports a page that it cannot read as a fault.
-func (t *TableChecker) endAccess(panicOnFault bool, err *error) {
-	debug.SetPanicOnFault(panicOnFault)
-	r := recover()
-	if r == nil {
-		return
-	}
-	if _, fault := r.(interface{ Addr() uintptr }); !fault {
-		*err = t.damaged(0, fmt.Sprintf("the index is malformed (%v)", r))
-		return
-	}
-	if info, failed := os.Stat(t.path); failed == nil && info.Size() < int64(len(t.data)) {
-		*err = t.damaged(int(info.Size()), "the file is truncated")
-		return
-	}
-	*err = fmt.Errorf("storage: cannot read %s: %w", t.path, syscall.EIO)
+	return &TableChecker{Mapping: *m}, nil
 }
 
 // cutLength splits data that ends with a field and the length of that field.

@@ -34,18 +34,29 @@ func (a *Appender) Seal(id uint64) {
 // apply the change to the current set before it calls Append again. After an error, nothing has changed.
 func (a *Appender) Append(values [][]byte, fileBytes int64) ([]Pointer, Change, error) {
 	f := a.file
-	if f.ID == 0 {
+	isNew, flags := f.ID == 0, os.O_WRONLY
+	if isNew {
 		f.ID = a.dir.lastID.Add(1)
-		out, err := os.OpenFile(filepath.Join(a.dir.path, f.name()), os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
-		if err != nil {
-			return nil, Change{}, err
-		}
-		f.shared = &descriptor{File: out}
-		a.dir.register(f.shared)
+		flags |= os.O_CREATE | os.O_EXCL
 	}
-	pointers, err := a.write(&f, values)
+	path := filepath.Join(a.dir.path, f.name())
+	out, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
-		return nil, Change{}, errors.Join(err, a.undo(&f))
+		return nil, Change{}, err
+	}
+	defer out.Close()
+	pointers, err := a.write(out, &f, values)
+	if err == nil && isNew {
+		err = fsync.Sync(a.dir.path)
+	}
+	if err == nil {
+		err = a.dir.openValues(&f)
+	}
+	switch {
+	case err != nil && isNew:
+		return nil, Change{}, errors.Join(err, os.Remove(path))
+	case err != nil:
+		return nil, Change{}, errors.Join(err, out.Truncate(a.file.Bytes))
 	}
 	a.file = f
 	if f.Bytes >= fileBytes {
@@ -54,9 +65,8 @@ func (a *Appender) Append(values [][]byte, fileBytes int64) ([]Pointer, Change, 
 	return pointers, Change{extended: []ValueFile{f}}, nil
 }
 
-// write extends f by the values.
-func (a *Appender) write(f *ValueFile, values [][]byte) (pointers []Pointer, err error) {
-	isNew := f.Bytes == 0
+// write adds the values to f, which is open as out, and syncs it.
+func (a *Appender) write(out *os.File, f *ValueFile, values [][]byte) (pointers []Pointer, err error) {
 	var piece []byte
 	for i, value := range values {
 		pointers = append(pointers, f.nextPointer(value))
@@ -67,29 +77,14 @@ func (a *Appender) write(f *ValueFile, values [][]byte) (pointers []Pointer, err
 			continue
 		}
 		f.checksum = crc32.Update(f.checksum, castagnoli, piece)
-		_, err := f.shared.WriteAt(piece, f.Bytes-int64(len(piece)))
+		_, err := out.WriteAt(piece, f.Bytes-int64(len(piece)))
 		if err == nil && more && a.pace != nil {
-			err = a.pace(f.shared.File, int64(len(piece)))
+			err = a.pace(out, int64(len(piece)))
 		}
 		if err != nil {
 			return nil, err
 		}
 		piece = piece[:0]
 	}
-	if err := a.dir.Sync(f.shared.File); err != nil {
-		return nil, err
-	}
-	if isNew {
-		err = fsync.Sync(a.dir.path)
-	}
-	return pointers, err
-}
-
-// undo frees the space that a failed write to f has taken.
-func (a *Appender) undo(f *ValueFile) error {
-	if f.ID == a.file.ID {
-		return f.shared.Truncate(a.file.Bytes)
-	}
-	a.dir.release(f.shared)
-	return a.dir.remove(f.name())
+	return pointers, a.dir.Sync(out)
 }

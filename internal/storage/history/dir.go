@@ -26,7 +26,7 @@ type Dir struct {
 	inUse map[resource]struct{}
 }
 
-// resource is the mapping or descriptor of a file.
+// resource is the mapping of a file of either kind.
 type resource interface{ close() }
 
 // Open opens the files that a durable catalog lists and removes all others, which a crash has left. It verifies the index of each
@@ -141,7 +141,7 @@ func (d *Dir) release(r resource) {
 	}
 }
 
-// Close closes all files, even those of sets that are not released. Nothing may read them afterwards.
+// Close unmaps all files, even those of sets that are not released. Nothing may read them afterwards.
 func (d *Dir) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -18,7 +18,7 @@
 //  2. The catalog lists the file of a flush in the Badger transaction of that flush. Every other
 //     change of the catalog or the floors is one commit of the store. A crash therefore leaves the
 //     rows and floors of the same prefix of the commits as the rest of the store.
-//  3. A file is removed only after a checkpoint of the catalog without it. It stays open until
+//  3. A file is removed only after a checkpoint of the catalog without it. Its mapping stays until
 //     the last Set that contains it is released.
 //  4. A compaction omits only hidden rows, and a hidden row never becomes visible again.
 //  5. The rows of one name have disjoint lifetimes: a version is replaced at or before the timestamp

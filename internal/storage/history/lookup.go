@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"sync"
 	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4/y"
@@ -51,9 +52,10 @@ func (r *run) lookup(buf, key []byte, hash uint32) ([]byte, error) {
 		return nil, err
 	}
 	if isPack(value) {
-		p := packPool.Get().(*pack)
-		defer packPool.Put(p)
-		if err := p.decode(f, found, value); err != nil {
+		recent := recentPacks.Get().(*packCache)
+		defer recentPacks.Put(recent)
+		p, err := recent.get(f, found, value, hash)
+		if err != nil {
 			return nil, err
 		}
 		found, value = p.ceiling(key)
@@ -62,4 +64,27 @@ func (r *run) lookup(buf, key []byte, hash uint32) ([]byte, error) {
 		return nil, nil
 	}
 	return bytes.Clone(value), nil
+}
+
+// packCache holds the packs that were decoded last. Every read of a collection's past needs those of its head and inner pages.
+type packCache [32]struct {
+	pack
+	// file and entry identify the pack. entry is its address in the mapping, which another file may have later.
+	file  *file
+	entry *byte
+}
+
+var recentPacks = sync.Pool{New: func() any { return new(packCache) }}
+
+// get returns the decoded entry of a file. hash is that of its name.
+func (c *packCache) get(f *file, key, value []byte, hash uint32) (*pack, error) {
+	slot := &c[hash%uint32(len(c))]
+	if slot.file != f || slot.entry != &value[0] {
+		slot.file = nil
+		if err := slot.decode(f, key, value); err != nil {
+			return nil, err
+		}
+		slot.file, slot.entry = f, &value[0]
+	}
+	return &slot.pack, nil
 }

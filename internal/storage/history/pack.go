@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
-	"sync"
 
 	"github.com/klauspost/compress/s2"
 
@@ -20,7 +19,7 @@ import (
 const (
 	packFormat = 'p'
 	// packBytes is the size of the content at which a pack is full. A read of one row decompresses all of it.
-	packBytes = 16 << 10
+	packBytes = 8 << 10
 )
 
 func isPack(value []byte) bool { return len(value) > 0 && value[0] == packFormat }
@@ -33,8 +32,6 @@ type pack struct {
 	// rows holds the end of each row's key, followed by its value. It is set by split.
 	rows [][]byte
 }
-
-var packPool = sync.Pool{New: func() any { return new(pack) }}
 
 func (p *pack) reset() { p.content, p.rows = p.content[:0], p.rows[:0] }
 

@@ -37,7 +37,7 @@ func TestPacks(t *testing.T) {
 		bytesMin, bytesMax int64
 		entriesMax         uint64
 	}{
-		"similar versions":   {changeOneByte, 0, 45_000, 24},
+		"similar versions":   {changeOneByte, 0, 60_000, 42},
 		"unrelated versions": {func(rnd *rand.ChaCha8, version []byte) { _, _ = rnd.Read(version) }, 300_000, 330_000, 300},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,10 +69,10 @@ func TestSamplesOfPacks(t *testing.T) {
 	s, rnd := newTestStore(t), rand.NewChaCha8([32]byte{2})
 	s.packs = func(_, _ []byte) bool { return true }
 	var names []int
-	for i := range 64 * 6 {
-		names = append(names, i%64)
+	for i := range 128 * 6 {
+		names = append(names, i%128)
 	}
-	rows, version := s.replace(names...), make([]byte, 2500)
+	rows, version := s.replace(names...), make([]byte, 1500)
 	for i, key := range slices.Sorted(maps.Keys(rows)) {
 		if i%6 == 0 {
 			_, _ = rnd.Read(version)

@@ -64,7 +64,7 @@ func newSet(d *Dir, files []*file, values []ValueFile) *Set {
 	s := &Set{dir: d, files: files, values: values}
 	s.refs.Store(1)
 	for _, f := range values {
-		f.shared.sets.Add(1)
+		f.mapped.sets.Add(1)
 		s.valueBytes += f.Bytes
 	}
 	first := 0
@@ -111,8 +111,8 @@ func (s *Set) Release() {
 		}
 	}
 	for _, f := range s.values {
-		if f.shared.sets.Add(-1) == 0 {
-			s.dir.release(f.shared)
+		if f.mapped.sets.Add(-1) == 0 {
+			s.dir.release(f.mapped)
 		}
 	}
 }

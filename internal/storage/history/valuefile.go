@@ -3,11 +3,8 @@ package history
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -25,18 +22,18 @@ type ValueFile struct {
 	// Bytes is the durable length, and checksum is the CRC-32C of these bytes.
 	Bytes    int64
 	checksum uint32
-	// shared is the same for all lengths of a file.
-	shared *descriptor
+	mapped   *valueMapping
 }
 
-// descriptor is an open value file.
-type descriptor struct {
-	*os.File
-	// sets counts the sets that contain the file.
+// valueMapping is a value file that is mapped at one length. The kernel reads the neighbours of a value along with it, without
+// which a scan of uncached values would need a disk access for each.
+type valueMapping struct {
+	*badgerx.Mapping
+	// sets counts the sets that contain the mapping.
 	sets atomic.Int32
 }
 
-func (d *descriptor) close() { _ = d.Close() } // All writes have been synced.
+func (m *valueMapping) close() { m.Unmap() }
 
 func (f *ValueFile) name() string { return fmt.Sprintf("%08d%s", f.ID, ValueSuffix) }
 
@@ -44,25 +41,22 @@ func (f *ValueFile) damaged(offset int64, reason string) error {
 	return &badgerx.DamagedError{File: f.name(), Offset: offset, Reason: reason}
 }
 
-// openValues opens a listed value file, and cuts off what a crash has left after its listed length.
+// openValues maps a value file, and cuts off what a crash has left after its listed length.
 func (d *Dir) openValues(f *ValueFile) error {
-	in, err := os.OpenFile(filepath.Join(d.path, f.name()), os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return f.damaged(0, "the file is missing")
+	path := filepath.Join(d.path, f.name())
+	if info, err := os.Stat(path); err == nil && info.Size() > f.Bytes {
+		if err := os.Truncate(path, f.Bytes); err != nil {
+			return err
+		}
 	}
+	m, err := badgerx.MapFile(path)
 	if err != nil {
 		return err
 	}
-	f.shared = &descriptor{File: in}
-	d.register(f.shared)
-	info, err := in.Stat()
-	switch {
-	case err != nil:
-		return err
-	case info.Size() < f.Bytes:
-		return f.damaged(info.Size(), fmt.Sprintf("the file ends before its listed length of %d bytes", f.Bytes))
-	case info.Size() > f.Bytes:
-		return in.Truncate(f.Bytes)
+	f.mapped = &valueMapping{Mapping: m}
+	d.register(f.mapped)
+	if size := int64(len(m.Data())); size < f.Bytes {
+		return f.damaged(size, fmt.Sprintf("the file ends before its listed length of %d bytes", f.Bytes))
 	}
 	return nil
 }
@@ -101,17 +95,14 @@ func (p Pointer) checksum() uint32 { return binary.BigEndian.Uint32(p[17:]) }
 // Read returns a verified copy of a value.
 func (s *Set) Read(p Pointer) ([]byte, error) {
 	i, listed := findValueFile(s.values, p.File())
-	if !listed {
-		return nil, (&ValueFile{ID: p.File()}).damaged(0, "a value is in this file, but the catalog does not list it")
+	if !listed || p.offset()+p.Bytes() > s.values[i].Bytes {
+		return nil, (&ValueFile{ID: p.File()}).damaged(p.offset(), "the catalog does not list the place of a value")
 	}
 	f, value := &s.values[i], make([]byte, p.Bytes())
-	_, err := f.shared.ReadAt(value, p.offset())
-	switch {
-	case errors.Is(err, io.EOF):
-		return nil, f.damaged(p.offset(), "the file ends before the end of a value")
-	case err != nil:
+	if err := f.mapped.Copy(value, p.offset()); err != nil {
 		return nil, err
-	case crc32.Checksum(value, castagnoli) != p.checksum():
+	}
+	if crc32.Checksum(value, castagnoli) != p.checksum() {
 		return nil, f.damaged(p.offset(), "checksum mismatch in a value")
 	}
 	return value, nil
