@@ -173,8 +173,10 @@ func (c *valueCollector) pick(files []measuredFile) (picked []history.ValueFile,
 	}
 	var moved int64
 	for _, f := range files {
-		wanted := f.garbage() > 0 && left > tolerated || f.Bytes < smallBytes && smallFiles >= smallFilesMax
-		if f.live > 0 && (!wanted || moved >= movedMax || !c.history.HasRoom(moved+f.live)) {
+		frees := f.garbage() > 0 && left > tolerated
+		joins := f.Bytes < smallBytes && smallFiles >= smallFilesMax
+		wanted := (frees || joins) && moved < movedMax
+		if f.live > 0 && (!wanted || !c.history.HasRoom(moved+f.live)) {
 			continue
 		}
 		picked = append(picked, f.ValueFile)

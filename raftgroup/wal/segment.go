@@ -118,7 +118,8 @@ func (o Options) fill(f *os.File, from, to int64) error {
 		if filled%fillBytes == 0 || off == to {
 			err = o.Sync(f)
 		}
-		if err == nil && o.afterFill != nil && filled%fsync.PieceBytes == 0 && off < to {
+		betweenPieces := filled%fsync.PieceBytes == 0 && off < to
+		if err == nil && o.afterFill != nil && betweenPieces {
 			err = o.afterFill(f, filled)
 		}
 		if err != nil {

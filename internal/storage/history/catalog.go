@@ -96,7 +96,8 @@ func (c *Catalog) Add(r Record) error {
 		}
 		f.rows = f.entries
 		if d.More() {
-			if f.rows = d.Uint(); f.rows <= f.entries {
+			f.rows = d.Uint()
+			if f.rows <= f.entries {
 				d.Fail()
 			}
 		}
