@@ -113,7 +113,7 @@ var libraries = []owned{
 		"settings come from one place"},
 	{"github.com/urfave/cli", in(app, "cli"),
 		"flags are the program's; everything else gets values"},
-	{"github.com/minio", in(cluster, "backup/target"),
+	{"github.com/minio/minio-go", in(cluster, "backup/target"),
 		"only target knows the S3 client: credentials and timeouts are decided there"},
 	{"github.com/redis/go-redis", nil, "a Redis client is for tests"},
 	{"github.com/anishathalye/porcupine", nil, "a checker is for tests"},

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/minio/minlz"
 
 	"kahuna/internal/base/codec"
 )
@@ -14,7 +14,7 @@ import (
 // bytes, so they compress well together. The entry has the key of the pack's last row, so a forward seek for any of its
 // rows finds it.
 //
-//	value    [packFormat 1][S2 block of the content]
+//	value    [packFormat 1][MinLZ block of the content]
 //	content  ([length of the rest: uvarint][^timestamp 8][value of the row])...
 const (
 	packFormat = 'p'
@@ -49,15 +49,15 @@ func (p *pack) add(key, value []byte) {
 
 // encode returns the value of the pack's entry, which it builds in buf.
 func (p *pack) encode(buf []byte) []byte {
-	buf = append(slices.Grow(buf[:0], 1+s2.MaxEncodedLen(len(p.content))), packFormat)
-	block := s2.Encode(buf[1:cap(buf)], p.content)
-	return buf[:1+len(block)]
+	buf = append(slices.Grow(buf[:0], 1+minlz.MaxEncodedLen(len(p.content))), packFormat)
+	block, _ := minlz.Encode(buf[1:cap(buf)], p.content, minlz.LevelFastest) // It fails only above 8 MiB.
+	return append(buf, block...)
 }
 
 // decode replaces the pack by an entry of a file.
 func (p *pack) decode(f *file, key, value []byte) (err error) {
 	p.key = append(p.key[:0], key...)
-	p.content, err = s2.Decode(p.content[:cap(p.content)], value[1:])
+	p.content, err = minlz.Decode(p.content[:cap(p.content)], value[1:])
 	if err != nil || !p.split() {
 		return f.damaged("a pack of versions cannot be decoded")
 	}

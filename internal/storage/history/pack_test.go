@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/minio/minlz"
 
 	"kahuna/internal/op"
 )
@@ -115,7 +115,8 @@ func TestMalformedPack(t *testing.T) {
 	row := append([]byte{timestampBytes + HeaderBytes}, make([]byte, timestampBytes+HeaderBytes)...)
 	var p pack
 	for i, content := range [][]byte{row, nil, row[:5], slices.Concat(row, []byte{1, 0}), bytes.Repeat([]byte{0xFF}, 20)} {
-		err := p.decode(&file{}, rowKey(testName(0), 1), append([]byte{packFormat}, s2.Encode(nil, content)...))
+		block, _ := minlz.Encode(nil, content, minlz.LevelFastest)
+		err := p.decode(&file{}, rowKey(testName(0), 1), append([]byte{packFormat}, block...))
 		if isDamage(err) != (i > 0) {
 			t.Errorf("content %x: %v", content, err)
 		}
