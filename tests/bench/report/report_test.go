@@ -112,9 +112,9 @@ func TestTable(t *testing.T) {
 		"| etcd | skipped: not found in PATH | - | - | - | - | - |\n",
 		"| redis | v7 FAILED | - | - | - | - | - |\n",
 		"- 1 node, 1 partition, 10 keys, redis: it ended\n",
-		"| SET c=50 | kahuna | 30,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | - | 0.500 | - |\n",
-		"| SET c=50 | redis | 60,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | - | 1.00 | - |\n",
-		"| GET c=50 | kahuna | FAILED | - | - | - | - | - | - | - | - | - | - |\n",
+		"| SET c=50 | kahuna | 30,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | - | - | 0.500 | - |\n",
+		"| SET c=50 | redis | 60,000 | 0.500 | 1.25 | 12.3 | 16.2 | - | - | - | - | - | 1.00 | - |\n",
+		"| GET c=50 | kahuna | FAILED | - | - | - | - | - | - | - | - | - | - | - |\n",
 		", kahuna, GET c=50: too many errors, the first: ERR x\n",
 	} {
 		if !strings.Contains(b.String(), want) {
