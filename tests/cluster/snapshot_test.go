@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,7 +13,7 @@ import (
 	"kahuna/tests/framework"
 )
 
-// A replica that spans several memtables is copied to a node. The node is killed during the copy,
+// A replica that spans several value files is copied to a node. The node is killed during the copy,
 // loses power during the next attempt, and again once it has the only replica. It must keep every
 // value.
 func TestLargeSnapshotUnderFaults(t *testing.T) {
@@ -47,7 +46,7 @@ func TestLargeSnapshotUnderFaults(t *testing.T) {
 			if moved() == nil {
 				t.Skip("the copy has ended before a fault could meet it")
 			}
-			return makesTables(p.DataDir(1), since)
+			return makesValueFiles(p.DataDir(1), since)
 		}))
 		must(fault(1))
 		must(p.Start(1))
@@ -62,15 +61,19 @@ func TestLargeSnapshotUnderFaults(t *testing.T) {
 	}
 }
 
-// makesTables returns nil if the store has flushed a full memtable since the given time.
-func makesTables(dir string, since time.Time) error {
-	files, _ := filepath.Glob(filepath.Join(dir, "store", "*.sst"))
+// makesValueFiles returns nil if the store has written a quarter of the values since the given time.
+func makesValueFiles(dir string, since time.Time) error {
+	files, _ := filepath.Glob(filepath.Join(dir, "store", "*.val"))
+	var bytes int64
 	for _, path := range files {
-		if f, err := os.Stat(path); err == nil && f.ModTime().After(since) && f.Size()>>20 >= 24 {
-			return nil
+		if f, err := os.Stat(path); err == nil && f.ModTime().After(since) {
+			bytes += f.Size()
 		}
 	}
-	return errors.New("no memtable was flushed")
+	if bytes < 24<<20 {
+		return fmt.Errorf("the new value files have only %d bytes", bytes)
+	}
+	return nil
 }
 
 // digest hashes the values of all keys, in the order of the key index.

@@ -137,7 +137,7 @@ func madeData(t *testing.T, r *rand.Rand, seed uint64, kill bool) (dir string, w
 func kind(file string) string {
 	base := filepath.Base(file)
 	switch ext := filepath.Ext(base); {
-	case ext == ".wal" || ext == ".mem" || ext == ".sst" || ext == ".vlog":
+	case slices.Contains([]string{".wal", ".mem", ".sst", ".vlog", ".hist", ".val"}, ext):
 		return ext[1:]
 	case strings.HasPrefix(file, "groups"):
 		return "group"

@@ -16,6 +16,7 @@ import (
 	"kahuna/internal/base/testutil/longtest"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/node"
+	"kahuna/internal/op"
 	"kahuna/raftgroup"
 )
 
@@ -98,6 +99,12 @@ func TestNextLeaderResendsInterruptedSnapshot(t *testing.T) {
 // Moving a replica away frees its disk space.
 func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 	longtest.SkipIfShort(t)
+	t.Run("in tables", func(t *testing.T) { destroyReplicaWith(t, 64, 1<<10) })
+	t.Run("in value files", func(t *testing.T) { destroyReplicaWith(t, 1, 64<<10) })
+}
+
+// destroyReplicaWith moves a replica away after 400 writes of several values each.
+func destroyReplicaWith(t *testing.T, values, valueBytes int) {
 	dir := disktest.Dir(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t, dir, 2, 1, 1)
@@ -105,12 +112,16 @@ func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 		c.Tune = func(_ int, cfg *node.Config) { cfg.Replication, cfg.GC.Retention = 1, 10*time.Minute }
 		c.OpenAll()
 		for i := range 400 {
-			c.Do(0, clustertest.Set(fmt.Sprint("k", i), strings.Repeat("v", 64<<10)))
+			var writes []op.Op
+			for k := range values {
+				writes = append(writes, clustertest.Set(fmt.Sprint("k", i, "-", k), strings.Repeat("v", valueBytes)))
+			}
+			c.Do(0, writes...)
 		}
-		had := tableBytes(filepath.Join(dir, "0"))
+		had := storedBytes(filepath.Join(dir, "0"))
 		c.EditReplicas(1, func([]string) []string { return []string{c.Nodes[1].Stats().NodeID} })
 		c.Wait(func() error {
-			if has := tableBytes(filepath.Join(dir, "0")); has >= had/4 {
+			if has := storedBytes(filepath.Join(dir, "0")); has >= had/4 {
 				return fmt.Errorf("the node still has %d of %d bytes", has, had)
 			}
 			return nil
@@ -118,9 +129,10 @@ func TestDestroyedReplicaFreesDiskSpace(t *testing.T) {
 	})
 }
 
-func tableBytes(dataDir string) (n int64) {
+func storedBytes(dataDir string) (n int64) {
 	files, _ := filepath.Glob(filepath.Join(dataDir, "store", "*.sst"))
-	for _, path := range files {
+	values, _ := filepath.Glob(filepath.Join(dataDir, "store", "*.val"))
+	for _, path := range append(files, values...) {
 		if f, err := os.Stat(path); err == nil {
 			n += f.Size()
 		}

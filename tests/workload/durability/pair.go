@@ -143,6 +143,9 @@ func (p *pair) get(c *wire.Conn) (*values, error) {
 		if err != nil {
 			return nil, err
 		}
+		if r.Err() != "" && !strings.HasPrefix(r.Err(), "TRYAGAIN ") {
+			return nil, fmt.Errorf("GET %s returned %s", key, shown(r))
+		}
 		*to = r
 	}
 	return v, nil

@@ -1,6 +1,7 @@
 package durability
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -82,6 +83,9 @@ func (g *register) check(c *wire.Conn, fixed bool) error {
 	r, err := c.Do("KGET", g.key, "META")
 	if err != nil {
 		return err
+	}
+	if r.Err() != "" {
+		return fmt.Errorf("KGET %s META returned %s", g.key, shown(r))
 	}
 	found := version{absent: r.Nil()}
 	if !found.absent {
