@@ -128,32 +128,46 @@ func (f measuredFile) garbage() int64 {
 // measure returns the value files, and renews the sample of the chunks. Chunks that are flushed meanwhile may count as live bytes
 // beyond the size of their file.
 func (c *valueCollector) measure() (files []measuredFile, err error) {
-	set, _ := c.history.Current()
-	listed := set.ValueFiles()
-	set.Release()
-	live := map[uint64]int64{}
 	var sample keySample
-	c.forgetSizes()
+	listed := c.beginCount(&sample)
+	live, lengths := map[uint64]int64{}, map[uint64]int64{}
+	for _, f := range listed {
+		lengths[f.ID] = f.Bytes
+	}
 	err = c.scan(func(_ view, key []byte, p history.Pointer) (cost int64, err error) {
 		live[p.File()] += p.Bytes()
-		c.count(&sample, key, p.Bytes())
+		if p.Offset() < lengths[p.File()] { // A flush has counted any later chunk.
+			c.count(&sample, key, p.Bytes())
+		}
 		return 0, nil
 	}, nil)
 	if err != nil {
 		return nil, err
 	}
-	c.sample.replace(&sample)
+	c.endCount()
 	for _, f := range listed {
 		files = append(files, measuredFile{f, live[f.ID]})
 	}
 	return files, nil
 }
 
-// forgetSizes precedes a scan that counts all chunks again. It waits for a flush that has counted chunks which Badger does not have yet.
-func (c *valueCollector) forgetSizes() {
+// beginCount makes flushes count their chunks in a new sample too, and returns the files with the earlier chunks.
+func (c *valueCollector) beginCount(sample *keySample) []history.ValueFile {
 	c.buffer.writing.lock()
 	defer c.buffer.writing.unlock()
 	c.sizes.clear()
+	c.nextSample = sample
+	set, _ := c.history.Current()
+	defer set.Release()
+	return set.ValueFiles()
+}
+
+// endCount replaces the sample by the new one.
+func (c *valueCollector) endCount() {
+	c.buffer.writing.lock()
+	defer c.buffer.writing.unlock()
+	c.sample.replace(c.nextSample)
+	c.nextSample = nil
 }
 
 // pick returns the files to free, and the garbage in the others. It takes those without a live chunk, which need no room, and

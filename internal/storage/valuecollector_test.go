@@ -69,21 +69,22 @@ func openValueFiles(t *testing.T, dir string) (n int) {
 }
 
 func TestSpaceOfChunksComesBack(t *testing.T) {
-	const chunks = 1000
+	// A file is full at 33 chunks, and its last flush may add 19.
+	const chunks, fileChunksMax = 1000, 52
 	for name, c := range map[string]struct {
 		keep func(int) bool
 		// room is the free space after the chunks were written. garbageMax bounds the garbage that is left, in chunks.
 		room, garbageMax int64
 		moves            bool
 	}{
-		"the oldest are deleted":              {func(i int) bool { return i >= 600 }, 100 * testMemTable, 40, false},
+		"the oldest are deleted":              {func(i int) bool { return i >= 600 }, 100 * testMemTable, fileChunksMax, false},
 		"all are deleted":                     {func(int) bool { return false }, 100 * testMemTable, 0, false},
 		"a few live in each file":             {func(i int) bool { return i%20 == 0 }, 100 * testMemTable, 66, true},
 		"every third is deleted":              {func(i int) bool { return i%3 != 0 }, 100 * testMemTable, 222, true},
 		"a tenth is not worth moving":         {func(i int) bool { return i%10 != 0 }, 100 * testMemTable, 100, false},
 		"a tenth on a nearly full disk":       {func(i int) bool { return i%10 != 0 }, 2 * testMemTable, 66, true},
 		"a few in each on a nearly full disk": {func(i int) bool { return i%20 == 0 }, testMemTable / 2, 66, true},
-		"the oldest on a full disk":           {func(i int) bool { return i >= 600 }, testMemTable / 4, 40, false},
+		"the oldest on a full disk":           {func(i int) bool { return i >= 600 }, testMemTable / 4, fileChunksMax, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &fakeDisk{dir: disktest.Dir(t)}
@@ -143,6 +144,34 @@ func TestCollectorRests(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if rows := s.RowsScanned() - before; rows > 0 {
 			t.Errorf("the collector has scanned %d rows", rows)
+		}
+	})
+}
+
+// Chunks that are flushed during a scan count once in the new sample, whether the scan has passed their keys or not.
+func TestSampleBesideAScan(t *testing.T) {
+	withValueStore(t, func(t *testing.T, s *Store) {
+		synctest.Wait()
+		b := s.NewBatch()
+		for i := range 1500 { // These make the scan pause before it reaches the numbered chunks.
+			b.Set(fmt.Appendf(nil, "b.%04d", i), make([]byte, 70))
+		}
+		must(t, b.Commit())
+		putChunks(t, s, 0, 100)
+		var scan sync.WaitGroup
+		scan.Go(func() { must(t, newCollector(s).round()) })
+		synctest.Wait()
+		for i := range 100 {
+			set(t, s, fmt.Sprint("b-", i), string(make([]byte, testChunkBytes)))
+		}
+		putChunks(t, s, 100, 200)
+		scan.Wait()
+		sampled := s.buffer.values.sample.pending
+		for _, span := range s.buffer.values.sample.spans() {
+			sampled += span.Bytes
+		}
+		if sampled != 300*testChunkBytes {
+			t.Errorf("the sample has %d bytes, want %d", sampled, 300*testChunkBytes)
 		}
 	})
 }

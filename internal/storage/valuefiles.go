@@ -32,6 +32,8 @@ type valueFiles struct {
 	sizes     sizeHistogram
 	// sample holds the places of the live chunks in the key space.
 	sample keySample
+	// nextSample replaces sample after the collector's scan, and is nil outside of one. It is guarded by buffer.writing.
+	nextSample *keySample
 }
 
 func isChunk(key []byte) bool { return len(key) > 0 && Kind(key[0]) == KindChunk }
@@ -79,6 +81,9 @@ func (f *valueFiles) flush(writes run) (run, error) {
 			large, values = append(large, &writes[i]), append(values, w.value)
 			bytes += int64(len(w.value))
 			f.count(&f.sample, w.key, int64(len(w.value)))
+			if f.nextSample != nil {
+				f.nextSample.add(w.key, int64(len(w.value)), f.stride())
+			}
 		}
 	}
 	if len(large) == 0 {
@@ -127,9 +132,12 @@ func (f *valueFiles) append(to *history.Appender, values [][]byte) (pointers []h
 
 // count adds a live chunk to a sample, and to sizes.
 func (f *valueFiles) count(s *keySample, key []byte, bytes int64) {
-	s.add(key, bytes, f.fileBytesMin()/8)
+	s.add(key, bytes, f.stride())
 	f.sizes.add(bytes)
 }
+
+// stride returns the initial stride of a sample.
+func (f *valueFiles) stride() int64 { return f.fileBytesMin() / 8 }
 
 // bytes returns the total size of the value files.
 func (f *valueFiles) bytes() int64 {

@@ -427,8 +427,11 @@ func TestValueFilesAreCounted(t *testing.T) {
 		const chunkBytes = 10_000
 		tag := "{" + slotZeroTag() + "}"
 		key := func(i int) []byte { return AppendChunk(nil, op.Key(fmt.Appendf(nil, "%s%04d", tag, i)), 1, 0) }
-		for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(400) {
+		for n, i := range rand.New(rand.NewPCG(1, 1)).Perm(400) {
 			set(t, s, string(key(i)), string(make([]byte, chunkBytes)))
+			if n%10 == 9 { // The sample depends on where the flushes end, which the scheduler must not decide.
+				must(t, s.buffer.flush())
+			}
 		}
 		middle := op.Position{Name: []byte(tag + "0100")}
 		require := func(when string, below, above int64) {

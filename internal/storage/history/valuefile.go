@@ -85,7 +85,8 @@ func (f *ValueFile) nextPointer(value []byte) Pointer {
 // File returns the ID of the value's file.
 func (p Pointer) File() uint64 { return binary.BigEndian.Uint64(p[1:]) }
 
-func (p Pointer) offset() int64 { return int64(binary.BigEndian.Uint32(p[9:])) }
+// Offset returns the position of the value in its file.
+func (p Pointer) Offset() int64 { return int64(binary.BigEndian.Uint32(p[9:])) }
 
 // Bytes returns the length of the value.
 func (p Pointer) Bytes() int64 { return int64(binary.BigEndian.Uint32(p[13:])) }
@@ -95,15 +96,15 @@ func (p Pointer) checksum() uint32 { return binary.BigEndian.Uint32(p[17:]) }
 // Read returns a verified copy of a value.
 func (s *Set) Read(p Pointer) ([]byte, error) {
 	i, listed := findValueFile(s.values, p.File())
-	if !listed || p.offset()+p.Bytes() > s.values[i].Bytes {
-		return nil, (&ValueFile{ID: p.File()}).damaged(p.offset(), "the catalog does not list the place of a value")
+	if !listed || p.Offset()+p.Bytes() > s.values[i].Bytes {
+		return nil, (&ValueFile{ID: p.File()}).damaged(p.Offset(), "the catalog does not list the place of a value")
 	}
 	f, value := &s.values[i], make([]byte, p.Bytes())
-	if err := f.mapped.Copy(value, p.offset()); err != nil {
+	if err := f.mapped.Copy(value, p.Offset()); err != nil {
 		return nil, err
 	}
 	if crc32.Checksum(value, castagnoli) != p.checksum() {
-		return nil, f.damaged(p.offset(), "checksum mismatch in a value")
+		return nil, f.damaged(p.Offset(), "checksum mismatch in a value")
 	}
 	return value, nil
 }
