@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"kahuna/internal/redis/resp"
@@ -32,8 +35,10 @@ type Options struct {
 	// 20 s, even while a command blocks. With the default, the client fails over between the IP addresses
 	// of a host name. Any other Dial gets the elements of Addrs, and resolves names itself.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Label is the default of LockRequest.Label for all locks and elections of a Pool.
+	// Label is the default of LockRequest.Label for all locks and elections of a Pool. It also names the pool's connections.
 	Label string
+	// Program names the connections, as PROGRAM@HOST, if Label is empty. The default is the name of the executable.
+	Program string
 	// NoRouting makes a Pool send all requests to its current address instead of their leaders. A request
 	// then takes a round trip more, but the failure of another node does not leave its outcome unknown.
 	NoRouting bool
@@ -43,6 +48,19 @@ type Options struct {
 	// LibraryName is the name that a Pool gives its connections with CLIENT SETINFO. The default is "kahuna-go", whose
 	// writes wait longer for the pessimistic transactions of a slow cluster. A Client sends no name.
 	LibraryName string
+
+	cluster *cluster // nil for a Client that belongs to no Pool
+}
+
+// ConnectionName returns the name under which CLIENT LIST shows a Pool's connections. It may have only printable ASCII without spaces.
+func (o Options) ConnectionName() string {
+	name := cmp.Or(o.Label, cmp.Or(o.Program, filepath.Base(os.Args[0]))+"@"+hostName())
+	return strings.Map(func(r rune) rune {
+		if r <= ' ' || r > '~' {
+			return '_'
+		}
+		return r
+	}, name)
 }
 
 // orderedAddrs returns a copy of the addresses, in the order in which a client tries them.
@@ -80,7 +98,7 @@ type Client struct {
 // New returns a Client that is not connected yet.
 func New(o Options) *Client {
 	o.Addrs = o.orderedAddrs()
-	o.LibraryName = "" // The caller owns the state of the connection, and decides when to repeat a request.
+	o.cluster = nil // The caller owns the state of the connection, and decides when to repeat a request.
 	return newClient(o, newResolvers(o))
 }
 
@@ -257,7 +275,10 @@ func (c *Client) dialTarget(ctx context.Context, target string) error {
 	}
 	if nc, err = c.secure(ctx, nc); err == nil {
 		c.conn = newConn(nc, target)
-		c.conn.unsentName = c.o.LibraryName
+		if c.o.cluster != nil {
+			c.conn.cluster = c.o.cluster
+			c.conn.greeting = [][]string{{"CLIENT", "SETINFO", "LIB-NAME", c.o.LibraryName}, {"HELLO", "2", "SETNAME", c.o.ConnectionName(), "REPLYTIME"}}
+		}
 		err = c.authenticate(ctx, password)
 	}
 	if err != nil {

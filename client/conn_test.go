@@ -38,9 +38,9 @@ func roundTrips(seen *[]string) func(net.Conn) {
 
 func TestPoolNamesItselfWithoutARoundTrip(t *testing.T) {
 	for handshake, change := range map[string]func(*Options){
-		"PING, CLIENT SETINFO LIB-NAME kahuna-go":        func(*Options) {},
-		"AUTH secret, CLIENT SETINFO LIB-NAME kahuna-go": func(o *Options) { o.Password = "secret" },
-		"SELECT 2, CLIENT SETINFO LIB-NAME other":        func(o *Options) { o.DB, o.LibraryName = 2, "other" },
+		"PING, CLIENT SETINFO LIB-NAME kahuna-go, HELLO 2 SETNAME job@" + hostName() + " REPLYTIME": func(o *Options) { o.Program = "job" },
+		"AUTH secret, CLIENT SETINFO LIB-NAME kahuna-go, HELLO 2 SETNAME web REPLYTIME":             func(o *Options) { o.Password, o.Label = "secret", "web" },
+		"SELECT 2, CLIENT SETINFO LIB-NAME other, HELLO 2 SETNAME caf__1 REPLYTIME":                 func(o *Options) { o.DB, o.LibraryName, o.Label = 2, "other", "café 1" },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var joined sync.WaitGroup

@@ -155,6 +155,9 @@ func (f *fake) instead(args []string) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	call := strings.Join(args, " ")
+	if strings.HasPrefix(call, "HELLO 2 SETNAME") {
+		return "*0\r\n"
+	}
 	f.calls = append(f.calls, fmt.Sprintf("%d %s", int(time.Since(f.began).Seconds()), call))
 	if strings.HasPrefix(call, "CLIENT SETINFO") {
 		return "+OK\r\n"

@@ -110,6 +110,22 @@ func (p *Pool) Timestamp(ctx context.Context) (int64, error) {
 // List returns all keys with a prefix in order, and the timestamp of the snapshot that it has read.
 // Pass that to Watch to get every later change.
 func (p *Pool) List(ctx context.Context, prefix string) (keys []KeyValue, timestamp int64, err error) {
+	keys, timestamp, _, err = p.listOneCluster(ctx, prefix)
+	return keys, timestamp, err
+}
+
+// listOneCluster is List, which starts again if the cluster is replaced meanwhile. It also returns the cluster's lifetime.
+func (p *Pool) listOneCluster(ctx context.Context, prefix string) (keys []KeyValue, timestamp int64, cluster context.Context, err error) {
+	for {
+		cluster = p.o.cluster.lifetime()
+		keys, timestamp, err = p.listPages(ctx, prefix)
+		if err != nil || cluster.Err() == nil {
+			return keys, timestamp, cluster, err
+		}
+	}
+}
+
+func (p *Pool) listPages(ctx context.Context, prefix string) (keys []KeyValue, timestamp int64, err error) {
 	if timestamp, err = p.Timestamp(ctx); err != nil {
 		return nil, 0, err
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -19,7 +20,7 @@ var errValueOmitted = errors.New("the feed has omitted a value")
 
 // Mirror is a local copy of the keys with a prefix, which changes one whole commit at a time. Its methods never wait for a
 // server, and it is safe for concurrent use. It lists the keys again whenever it cannot follow their changes: after it has
-// fallen behind the history, and after the cluster was restored or recreated.
+// fallen behind the history, and after the cluster was restored, recreated or replaced.
 type Mirror struct {
 	pool     *Pool
 	prefix   string
@@ -28,8 +29,9 @@ type Mirror struct {
 
 	mu       sync.RWMutex
 	keys     map[string]KeyValue
-	position int64     // the copy has every change up to this timestamp
-	current  time.Time // it has every change that was committed before this time, on the pool's clock
+	cluster  context.Context // the lifetime of the cluster that was listed
+	position int64           // the copy has every change up to this timestamp
+	current  time.Time       // it has every change that was committed before this time, on the pool's clock
 	// goal is a timestamp that was requested at goalTime, or 0. A later commit proves that the copy has caught up with that time.
 	goal     int64
 	goalTime time.Time
@@ -100,7 +102,7 @@ func (m *Mirror) changed() {
 
 func (m *Mirror) list(ctx context.Context) error {
 	began := m.pool.clock.now()
-	listed, at, err := m.pool.List(ctx, m.prefix)
+	listed, at, cluster, err := m.pool.listOneCluster(ctx, m.prefix)
 	if err != nil {
 		return err
 	}
@@ -110,7 +112,7 @@ func (m *Mirror) list(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.keys, m.position, m.goal = keys, at, 0
+	m.keys, m.cluster, m.position, m.goal = keys, cluster, at, 0
 	m.markCurrent(began)
 	return nil
 }
@@ -129,7 +131,10 @@ func (m *Mirror) follow(ctx context.Context) {
 }
 
 func (m *Mirror) watch(ctx context.Context) error {
-	for commit, err := range m.pool.Watch(ctx, m.prefix, m.readPosition()) {
+	cluster, since := m.readPosition()
+	ctx, cancel := within(ctx, cluster)
+	defer cancel()
+	for commit, err := range m.pool.Watch(ctx, m.prefix, since) {
 		if err == nil {
 			err = m.apply(ctx, commit)
 		}
@@ -148,7 +153,7 @@ func (m *Mirror) apply(ctx context.Context, commit Commit) error {
 	if slices.ContainsFunc(commit.Changes, func(c Change) bool { return c.Omitted && !m.keys[c.Key].Omitted }) {
 		return errValueOmitted
 	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(context.Cause(m.cluster), ctx.Err()); err != nil {
 		return err
 	}
 	for _, c := range commit.Changes {
@@ -178,7 +183,8 @@ func (m *Mirror) keepConfirming(ctx context.Context) {
 
 // confirm asks whether the copy lacks a change. Under steady writes it always does, so confirm then sets a goal.
 func (m *Mirror) confirm(ctx context.Context) error {
-	began, since := m.pool.clock.now(), m.readPosition()
+	began := m.pool.clock.now()
+	cluster, since := m.readPosition()
 	page, err := m.pool.call(ctx, true, "KCHANGES", m.prefix, "SINCE", decimal(since), "COUNT", "1", "KEYSONLY")
 	if err == nil {
 		err = page.checkPage("KCHANGES")
@@ -188,7 +194,7 @@ func (m *Mirror) confirm(ctx context.Context) error {
 	if behind {
 		goal, err = m.pool.Timestamp(ctx)
 	}
-	if err != nil {
+	if err := cmp.Or(context.Cause(cluster), err); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -204,10 +210,10 @@ func (m *Mirror) confirm(ctx context.Context) error {
 	return nil
 }
 
-func (m *Mirror) readPosition() int64 {
+func (m *Mirror) readPosition() (cluster context.Context, position int64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.position
+	return m.cluster, m.position
 }
 
 // markCurrent requires m.mu.

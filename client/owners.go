@@ -21,13 +21,17 @@ const (
 
 // NewOwner returns a unique owner ID made of the host name, the process ID and random bytes.
 func NewOwner() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
 	var b [8]byte
 	rand.Read(b[:]) // never fails
-	return fmt.Sprintf("%s:%d:%x", host, os.Getpid(), b)
+	return fmt.Sprintf("%s:%d:%x", hostName(), os.Getpid(), b)
+}
+
+func hostName() string {
+	host, err := os.Hostname()
+	if err != nil {
+		return "unknown"
+	}
+	return host
 }
 
 // labelledOwner returns a unique owner ID that starts with a label, which may be empty.

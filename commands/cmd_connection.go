@@ -81,7 +81,7 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	if a.named {
 		s.info.setName(a.name)
 	}
-	reply := command.Map{{"server", "redis"}, {"version", c.Backend.Info().RedisVersion}, {"proto", c.W.Proto()},
+	reply := command.Map{{"server", "redis"}, {"version", s.h.identity().RedisVersion}, {"proto", c.W.Proto()},
 		{"id", s.Conn.ID}, {"mode", s.info.mode()}, {"role", "master"}, {"modules", command.Array{}}}
 	if a.replyTime {
 		s.ownClient = true
@@ -89,6 +89,17 @@ func hello(ctx context.Context, c *command.Call, a *helloOptions) error {
 	}
 	c.Reply(reply)
 	return nil
+}
+
+// identity returns a NodeInfo for the fields that never change once the node has joined a cluster. It saves a new connection
+// the cost of the statistics.
+func (h *Handler) identity() *command.NodeInfo {
+	if info := h.firstInfo.Load(); info != nil && info.ClusterID != "" {
+		return info
+	}
+	info := h.Backend.Info()
+	h.firstInfo.Store(&info)
+	return &info
 }
 
 func connectionRows() []command.Row {
@@ -100,7 +111,7 @@ func connectionRows() []command.Row {
 			Summary: "Return the message."},
 		{Name: "hello", Arity: -1, Flags: early, Syntax: "[protover [AUTH username password] [SETNAME clientname] [REPLYTIME]]", Since: "6.0.0",
 			Parse: parseHello, Summary: "Select protocol version 2 or 3, optionally authenticate, and return server information. " +
-				"REPLYTIME adds estimates of how long a reply takes, and the cluster_state of CLUSTER INFO."},
+				"REPLYTIME adds estimates of how long a reply takes, the cluster's ID, and the cluster_state of CLUSTER INFO."},
 		{Name: "auth", Arity: -2, Flags: early, Syntax: "[username] password", Since: "1.0.0", Parse: parseAuth,
 			Summary: "Authenticate this connection."},
 		{Name: "select", Arity: 2, Flags: "loading stale fast", Syntax: "index", Since: "1.0.0", Parse: data.ParseSelect,

@@ -70,6 +70,9 @@ type Options struct {
 // Handler creates sessions and holds what they share: the command table, the client list and the
 // services. It is safe for concurrent use.
 type Handler struct {
+	// firstInfo caches the result of identity.
+	firstInfo atomic.Pointer[command.NodeInfo]
+
 	*command.Env
 	share    func(ctx context.Context, name, value string) error
 	settings func() []command.Setting
@@ -210,8 +213,11 @@ func (o gateOwner) Gone() bool       { return o.s.Conn.Gone != nil && o.s.Conn.G
 type clientList struct {
 	opened atomic.Int64 // sessions opened since the start or CONFIG RESETSTAT
 
-	mu   sync.Mutex // guards byID
+	mu   sync.Mutex // guards the fields below
 	byID map[int64]*Session
+	// delays is the result of longestDelay for each user, as of delaysRead.
+	delays     map[*acl.Entry]time.Duration
+	delaysRead time.Time
 }
 
 func (l *clientList) add(s *Session) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kahuna/commands/command"
+	"kahuna/internal/redis/acl"
 )
 
 // ReplyTimes estimates how long a command takes, apart from the time for which it asks to block. A client whose
@@ -31,24 +32,29 @@ func (s *Session) replyTimeFields() command.Map {
 		times.Longest *= timeoutsPerMemoryWait
 		times.Usual = times.Longest
 	}
-	times.Usual = max(times.Usual, 2*s.longestDelayOfUser())
+	times.Usual = max(times.Usual, 2*s.h.clients.longestDelay(s.auth.entry.Load(), s.h.Now()))
 	times.Longest = max(times.Longest, times.Usual)
 	topology := s.h.Cluster.Topology()
-	return command.Map{{"cluster-state", topology.State()}, {"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()}}
+	return command.Map{{"cluster-state", topology.State()}, {"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()},
+		{"cluster-id", s.h.identity().ClusterID}}
 }
 
-// longestDelayOfUser returns the longest replyDelay among the sessions of this session's user.
-func (s *Session) longestDelayOfUser() (longest time.Duration) {
-	user := s.auth.entry.Load()
-	now := s.h.Now()
-	s.h.clients.mu.Lock()
-	defer s.h.clients.mu.Unlock()
-	for _, other := range s.h.clients.byID {
-		if other.auth.entry.Load() == user {
-			longest = max(longest, other.replyDelay(now))
+// delaysValidPerSession is how long, for each session, the result of a scan of all sessions is reused. Every connection of
+// Kahuna's clients begins with REPLYTIME, so a fleet that connects at once would otherwise cause quadratic work.
+const delaysValidPerSession = 10 * time.Microsecond
+
+// longestDelay returns the longest replyDelay among the sessions of a user.
+func (l *clientList) longestDelay(user *acl.Entry, now time.Time) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.delaysRead).Abs() >= time.Duration(len(l.byID))*delaysValidPerSession {
+		l.delays, l.delaysRead = map[*acl.Entry]time.Duration{}, now
+		for _, s := range l.byID {
+			entry := s.auth.entry.Load()
+			l.delays[entry] = max(l.delays[entry], s.replyDelay(now))
 		}
 	}
-	return longest
+	return l.delays[user]
 }
 
 // replyDelay returns how long the client has waited for a reply that is due, or 0. It ignores administrative commands,

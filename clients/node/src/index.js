@@ -49,11 +49,12 @@ export class Client extends Keys {
    * locks, unless a lock or election has its own. With spread, the client tries the addresses and a host name's
    * IP addresses in a random order.
    */
-  constructor(addresses = "127.0.0.1:6379", { timeoutMs, label, ...options } = {}) {
+  constructor(addresses = "127.0.0.1:6379", { timeoutMs, ...options } = {}) {
+    const label = checkLabel(options.label);
     const pool = new Pool([addresses].flat(), timeoutMs, options, (created) => new Renewer(created), (created) => new WatchMux(created, true));
     super(pool);
     this.#pool = pool;
-    this.#label = checkLabel(label);
+    this.#label = label;
   }
 
   /**

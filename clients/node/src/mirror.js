@@ -16,7 +16,7 @@ const CONFIRM_INTERVAL_MS = 3000;
 /**
  * A local copy of the keys with a prefix, which changes one whole commit at a time. Reads never wait for a server. The
  * mirror lists the keys again whenever it cannot follow their changes: after it has fallen behind the history, and after
- * the cluster was restored or recreated. It keeps the process alive until it is closed.
+ * the cluster was restored, recreated or replaced. It keeps the process alive until it is closed.
  */
 export class Mirror {
   #keys;
@@ -24,6 +24,8 @@ export class Mirror {
   #prefix;
   #onChange;
   #lifetime;
+  /** It is aborted when the cluster of the last listing is replaced. */
+  #cluster;
   /** @type {Map<string, Entry>} */
   #entries = new Map();
   /** The copy has every change up to this timestamp. */
@@ -48,6 +50,7 @@ export class Mirror {
   constructor(keys, pool, prefix, onChange) {
     this.#keys = keys;
     this.#pool = pool;
+    this.#cluster = pool.cluster.signal;
     this.#prefix = prefix;
     this.#onChange = onChange;
     this.#lifetime = new Lifetime(pool.lifetime);
@@ -119,6 +122,7 @@ export class Mirror {
     const began = now();
     const { timestamp, entries } = await this.#keys.snapshot(this.#prefix, { signal: this.#lifetime.signal });
     this.#entries = new Map(entries.map((entry) => [entry.key, Object.freeze(entry)]));
+    this.#cluster = this.#pool.cluster.signal;
     this.#position = timestamp;
     this.#goal = undefined;
     this.#markCurrent(began);
@@ -141,6 +145,7 @@ export class Mirror {
    * @returns {Promise<void>}
    */
   async #watch() {
+    this.#cluster.throwIfAborted();
     for await (const { timestamp, changes } of this.#keys.watch(this.#prefix, { since: this.#position, signal: this.#lifetime.signal })) {
       if (changes.some(({ key, bytes, deleted }) => !bytes && !deleted && this.#entries.get(key)?.bytes !== null)) return;
       for (const { key, value, bytes, revision, deleted } of changes) {
@@ -166,8 +171,9 @@ export class Mirror {
    * @returns {Promise<void>}
    */
   async #confirm() {
-    const [began, since, { signal }] = [now(), this.#position, this.#lifetime];
+    const [began, cluster, since, { signal }] = [now(), this.#cluster, this.#position, this.#lifetime];
     const [position, page] = await new Request(this.#pool, { signal }).run("read", ["KCHANGES", this.#prefix, "SINCE", since, "COUNT", 1, "KEYSONLY"]);
+    cluster.throwIfAborted();
     if (page.length > 0) {
       this.#goal = { timestamp: await this.#keys.timestamp({ signal }), time: began };
       return;

@@ -57,7 +57,7 @@ func TestLeaseSetupTimeouts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			delays := map[string]time.Duration{"GRANT": test.grant, "RENEW": write, "COMMIT": test.commit,
-				"PING": 0, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0}
+				"PING": 0, "SETINFO": 0, "HELLO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0}
 			pool, closePool := poolWithDelays(delays)
 			defer closePool()
 			began := time.Now()
@@ -115,7 +115,7 @@ func TestOnlyAnEndlessWaitOutlastsAnOutage(t *testing.T) {
 					return nil, syscall.ECONNREFUSED
 				}
 				ours, theirs := net.Pipe()
-				servers.Go(func() { serveWithDelays(theirs, map[string]time.Duration{"PING": 0, "SETINFO": 0, "LOCK": 0}) })
+				servers.Go(func() { serveWithDelays(theirs, map[string]time.Duration{"PING": 0, "SETINFO": 0, "HELLO": 0, "LOCK": 0}) })
 				return ours, nil
 			}})
 			defer pool.Close()
@@ -141,7 +141,7 @@ func TestRegistrationStartsWithoutACluster(t *testing.T) {
 		"slowest healthy disks": {0, 4500 * time.Millisecond, 4500 * time.Millisecond, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			delays := map[string]time.Duration{"PING": x.ping, "GRANT": x.grant, "SETINFO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0, "COMMIT": 0}
+			delays := map[string]time.Duration{"PING": x.ping, "GRANT": x.grant, "SETINFO": 0, "HELLO": 0, "TIMESTAMP": 0, "BEGIN": 0, "KSET": 0, "COMMIT": 0}
 			pool, closePool := poolWithDelays(delays)
 			defer closePool()
 			log, began := newMessageLog(io.Discard), time.Now()

@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import inspect
 import os
+import re
 import select
 import socket
 import ssl
+import sys
 import threading
 import urllib.parse
 import weakref
@@ -112,7 +114,7 @@ class Connection(Protocol):
         """Make receive return. Any thread may call it, but not during or after close."""
 
     def closed_by_server(self) -> bool:
-        """Report whether input has arrived that no call awaits, such as the end of the stream. It does not block."""
+        """Report without blocking whether input has arrived that no call awaits, or the cluster has been replaced."""
 
     def interrupt(self) -> None:
         """Make the current and all later calls fail. Any thread may call it.
@@ -123,10 +125,20 @@ class Connection(Protocol):
     def close(self) -> None: ...
 
 
+class ClusterIdentity(Protocol):
+    """The part of a Cluster that connections use."""
+
+    id: bytes | None
+
+    def note(self, cluster_id: bytes) -> None: ...
+
+
 class Endpoint:
     """An address with its settings, as redis-py interprets them."""
 
-    def __init__(self, redis_class: Any, address: Any, options: dict[str, Any]) -> None:
+    cluster: ClusterIdentity  # the pool sets it
+
+    def __init__(self, redis_class: Any, address: Any, options: dict[str, Any], label: str | None = None) -> None:
         pool = _template(redis_class, address, options).connection_pool
         # This package decides about retries, timeouts and the form of replies.
         dropped = ("retry", "health_check", "maint_", "orig_", "oss_cluster_")
@@ -151,9 +163,11 @@ class Endpoint:
         # The name that this package resolves. A connection class of the program resolves its own.
         self.name: str | None = host if self.connection_class in _CLASSES and is_name(host) else None
         sample = self.connection_class(**self.settings)  # rejects an unknown option now
-        # These commands follow those of a connection's first call, and its second call discards their replies. They
+        name = self.settings.get("client_name") or _connection_name(label)
+        hello = (b"HELLO", b"2", b"SETNAME", name.encode(), b"REPLYTIME")
+        # These commands follow those of a connection's first call, and its second call reads their replies. They
         # cannot come first, because the first reply may be the server's reason for refusing the connection.
-        self.naming: Commands = [_SET_NAME] if _has_default_name(sample, options) else []
+        self.naming: Commands = [_SET_NAME, hello] if _has_default_name(sample, options) else [hello]
         self.address = f"{self.settings.get('host')}:{self.settings.get('port', 6379)}"
         self._tls: tuple[list[int], Any] = ([], None)  # the process and the times of the files, and the context
 
@@ -194,6 +208,46 @@ class Endpoint:
         if self._tls[1] is None or self._tls[0] != version:
             self._tls = (version, create())
         return self._tls[1]
+
+
+def _connection_name(label: str | None) -> str:
+    """Return the name for CLIENT LIST, which allows only printable ASCII without spaces."""
+    program = os.path.basename(sys.argv[0]) if sys.argv else ""
+    return re.sub("[^!-~]", "_", label or f"{program or 'python'}@{socket.gethostname()}")
+
+
+class _Greeting:
+    """Finds the reply to HELLO among those of a connection, and keeps the connection from a previous cluster."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+        self._cluster_id: bytes | None = None
+        self._until_hello: int | None = None  # the replies up to that one; None before the first call
+
+    def follow(self, commands: Commands) -> Commands:
+        """Return the commands that must follow those of a call."""
+        self.check()
+        if self._until_hello is not None:
+            return []
+        self._until_hello = len(commands) + len(self._endpoint.naming)
+        return self._endpoint.naming
+
+    def note(self, reply: Any) -> Any:
+        """Look at the next reply of the connection, and return it."""
+        if self._until_hello:
+            self._until_hello -= 1
+            if self._until_hello == 0 and isinstance(reply, list) and b"cluster-id" in reply:
+                cluster_id = self._cluster_id = reply[reply.index(b"cluster-id") + 1]
+                self._endpoint.cluster.note(cluster_id)
+        return reply
+
+    @property
+    def outdated(self) -> bool:
+        return self._cluster_id is not None and self._cluster_id != self._endpoint.cluster.id
+
+    def check(self) -> None:
+        if self.outdated:
+            raise BrokenError("the connection leads to a cluster that another one has replaced")
 
 
 def _template(redis_class: Any, address: Any, options: dict[str, Any]) -> Any:
@@ -331,6 +385,7 @@ class ThreadConnection:
 
     def __init__(self, endpoint: Endpoint, resolver: Resolver | None, timeout: float) -> None:
         self._endpoint = endpoint
+        self._greeting = _Greeting(endpoint)
         self._connection = endpoint.new_connection(resolver, timeout, timeout)
         self._socket: socket.socket | None = None
         self._unread = 0  # replies to the commands that were sent
@@ -350,7 +405,7 @@ class ThreadConnection:
 
     async def call(self, commands: Commands, timeout: float, replies: list[Any]) -> None:
         deadline = _clock.now() + timeout
-        self._naming = self._endpoint.naming if self._socket is None else []
+        self._naming = self._greeting.follow(commands)
         commands = [*commands, *self._naming]
         packed = memoryview(_pack(self._connection, commands))
         chunks = [packed[i : i + _CHUNK_BYTES] for i in range(0, len(packed), _CHUNK_BYTES)]
@@ -404,6 +459,7 @@ class ThreadConnection:
                 end.close()
 
     def send(self, commands: Commands) -> None:
+        self._greeting.check()
         self._output += _pack(self._connection, commands)
         self._unread += len(commands)
 
@@ -454,7 +510,8 @@ class ThreadConnection:
             raise
 
     def closed_by_server(self) -> bool:
-        return self._socket is not None and not self._unread and _await_readable(self._socket, 0)
+        idle = self._socket is not None and not self._unread
+        return self._greeting.outdated or (idle and _await_readable(self._socket, 0))
 
     def _check(self) -> None:
         if self._interrupted or os.getpid() != self._pid:
@@ -467,9 +524,10 @@ class ThreadConnection:
             if not self._connection.can_read(0):
                 return False
             try:
-                replies.append(self._connection.read_response())
+                reply = self._connection.read_response()
             except redis.ResponseError as error:
-                replies.append(_reply_error(error))
+                reply = _reply_error(error)
+        replies.append(self._greeting.note(reply))
         return True
 
     def interrupt(self) -> None:
@@ -525,6 +583,7 @@ class AsyncConnection:
         start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
     ) -> None:
         self._endpoint = endpoint
+        self._greeting = _Greeting(endpoint)
         self._connection = endpoint.new_connection(resolver, None, timeout)  # call bounds the whole exchange
         self.received = float("-inf")
         self._start = start
@@ -574,6 +633,7 @@ class AsyncConnection:
         if self._interrupted:
             raise BrokenError("the request was interrupted")
         self._check_exchange()
+        self._greeting.check()
         writer = self._connection._writer
         if writer is None or writer.is_closing():
             raise BrokenError("the connection is closed")
@@ -594,9 +654,10 @@ class AsyncConnection:
 
     async def _read(self) -> Any:
         try:
-            return await self._connection.read_response()
+            reply = await self._connection.read_response()
         except redis.ResponseError as error:
-            return _reply_error(error)
+            reply = _reply_error(error)
+        return self._greeting.note(reply)
 
     async def receive(self, timeout: float) -> list[Any]:
         if not self._arrived:
@@ -627,6 +688,8 @@ class AsyncConnection:
     def closed_by_server(self) -> bool:
         if self._socket is None or self._exchange is None or not self._exchange.done():
             return False
+        if self._greeting.outdated:
+            return True
         writer = self._connection._writer  # the loop closes the socket after a reset, and at the end of a TLS stream
         return writer is None or writer.is_closing() or _await_readable(self._socket, 0)
 
@@ -644,7 +707,7 @@ class AsyncConnection:
         if last is not None:
             await last  # it reads its own late replies
         unread = len(self._naming)
-        self._naming = self._endpoint.naming if self._socket is None else []
+        self._naming = self._greeting.follow(commands)
         packed = [_pack(self._connection, [*commands, *self._naming])]
         with _converting_errors():
             if self._socket is None:

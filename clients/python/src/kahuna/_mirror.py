@@ -30,7 +30,7 @@ class Mirror:
     """A local copy of the keys with a prefix, which changes one whole commit at a time.
 
     Reads never wait for a server. The mirror lists the keys again whenever it cannot follow their changes: after it has
-    fallen behind the history, and after the cluster was restored or recreated.
+    fallen behind the history, and after the cluster was restored, recreated or replaced.
     """
 
     def __init__(self, keys: Keys, pool: Pool, prefix: str, on_change: Callable[[Mirror], object] | None) -> None:
@@ -39,8 +39,7 @@ class Mirror:
         self._prefix = prefix
         self._on_change = on_change
         self._scope = Lifetime(pool.runtime, pool.lifetime)
-        self._cancel = Cancellation()
-        self._scope.on_end(lambda _: self._cancel.cancel())
+        self._cluster = pool.cluster.lifetime  # that of the last listing
         # Readers need no mutex, because update and copy are atomic. None is a deletion by the last commit.
         self._entries: dict[str, Entry | None] = {}
         self._applied = 0  # the timestamp of the last listing or commit
@@ -98,9 +97,10 @@ class Mirror:
 
     async def _list(self) -> None:
         began = _clock.now()
-        snapshot = await list_keys(self._pool, self._scope, self._prefix)
+        snapshot, cluster = await list_keys(self._pool, self._scope, self._prefix)
         self._entries = {entry.key: entry for entry in snapshot.entries}
         self._applied, self._goal, self._followed = snapshot.timestamp, (math.inf, 0.0), began
+        self._cluster = cluster
 
     async def _follow(self) -> None:
         listed = True
@@ -118,9 +118,13 @@ class Mirror:
 
     async def _watch(self) -> None:
         """Apply commits until one lacks a value, as that of a NOREV key does that has been replaced since."""
-        watch = self._keys.watch(self._prefix, since=self._applied, cancel=self._cancel)
-        async with contextlib.aclosing(watch) as commits:
+        cancel = Cancellation()
+        watch = self._keys.watch(self._prefix, since=self._applied, cancel=cancel)
+        async with contextlib.aclosing(watch) as commits, contextlib.AsyncExitStack() as stack:
+            for lifetime in self._scope, self._cluster:
+                stack.callback(lifetime.on_end(lambda _: cancel.cancel()))
             async for commit in commits:
+                self._cluster.check()
                 valueless = [change.key for change in commit.changes if change.value is None and not change.deleted]
                 if not all(map(self._is_collection, valueless)):
                     return
@@ -153,10 +157,11 @@ class Mirror:
 
     async def _confirm(self) -> None:
         """Ask whether the copy lacks a change. Under steady writes it always does, and a goal is set instead."""
-        began, applied = _clock.now(), self._applied
+        began, cluster, applied = _clock.now(), self._cluster, self._applied
         since = self._unchanged[1] if self._unchanged[0] == applied else applied
         query = ("KCHANGES", self._prefix, "SINCE", since, "COUNT", "1", "KEYSONLY")
         position, page = await Request(self._pool, self._scope).run(Effect.READ, *query)
+        cluster.check()
         if page:
             self._goal = (await Request(self._pool, self._scope).run(Effect.READ, "TIMESTAMP"), began)
         else:
