@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/tidwall/redcon"
 
+	"kahuna/internal/base/testutil/longtest"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 )
@@ -116,6 +118,16 @@ func TestARunFromStartToReport(t *testing.T) {
 	}
 	if c := results.Reports[0].Cell(system.Redis, "get"); err != nil || !c.OK() || c.Median[report.OpsPerSecond] <= 0 || len(c.Rounds) != 1 {
 		t.Errorf("JSON: %v, %+v", err, c)
+	}
+}
+
+// This test also compiles and lints the Java program.
+func TestJavaLocks(t *testing.T) {
+	longtest.SkipUnlessFull(t)
+	var out, progress bytes.Buffer
+	code := run(t.Context(), []string{"--quick", "--parts", "java", "--systems", "kahuna", "--clients", "3", "--seconds", "2", "--dir", t.TempDir()}, &out, &progress)
+	if code != exitOK || !regexp.MustCompile(`\| One lock for all clients \| [1-9].*\n\| A lock for each client \| [1-9]`).Match(out.Bytes()) {
+		t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 	}
 }
 

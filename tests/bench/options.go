@@ -91,6 +91,8 @@ var allSystems = []string{system.Kahuna, system.KahunaLeader, system.Redis, syst
 
 const partsHelp = `comma-separated parts to run:
 recipes:     locks, sessions, fenced writes and watches on 3 nodes of Kahuna, ZooKeeper and etcd
+calls:       transactions and elections of the Go clients, also with the delays of --round-trips
+java:        the locks of the Java library beside Curator's; needs a JDK and Maven
 compare:     the systems side by side, at the sizes of --nodes
 stores:      Kahuna and etcd with values of 4,000 bytes, with --many-keys, and with scans of three nodes
 pessimistic: BEGIN PESSIMISTIC on one node, with and without contention

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kahuna/tests/bench/fleet"
+	"kahuna/tests/bench/java"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -34,7 +35,7 @@ type group struct {
 // defaultParts run unless --parts names others. They need no privileges and no raised limits.
 var defaultParts = []string{report.Recipes, report.Calls, report.Compare, report.Stores, report.Pessimistic, report.Partitions, report.Delay, report.Scale, report.Sustained}
 
-var allParts = append(slices.Clone(defaultParts), report.Cloud, report.Fleet, report.Growth)
+var allParts = append(slices.Clone(defaultParts), report.Java, report.Cloud, report.Fleet, report.Growth)
 
 // The workloads of the part "compare" unless --workloads selects others. One node is compared with
 // Redis, and a cluster with etcd.
@@ -51,7 +52,7 @@ func (s stage) sustained() bool { return s.groups[0].part == report.Sustained }
 
 // stages returns the stages of the selected parts.
 func (o *options) stages() (stages []stage) {
-	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.callsStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
+	all := slices.Concat(o.sustainedStages(), o.recipesStages(), o.callsStages(), o.javaStages(), o.compareStages(), o.storesStages(), o.pessimisticStages(),
 		o.partitionsStages(), o.delayStages(), o.scaleStages(), o.cloudStages(), o.fleetStages(), o.growthStages())
 	for _, s := range all {
 		for i := range s.groups {
@@ -93,6 +94,12 @@ func (o *options) callsStages() (stages []stage) {
 		stages = append(stages, stage{rounds: 3, measure: 2 * time.Second, groups: []group{g}})
 	}
 	return stages
+}
+
+// javaStages compares the locks of the Java library with Curator's.
+func (o *options) javaStages() []stage {
+	g := group{report.Java, smallSetup(3, 1), o.included(system.Kahuna, system.Baseline, system.ZooKeeper), o.matching(java.Workloads(o.clients))}
+	return []stage{{rounds: 3, measure: 3 * time.Second, groups: []group{g}}}
 }
 
 // compareStages compares the systems at each cluster size.

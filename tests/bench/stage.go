@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"kahuna/tests/bench/java"
 	"kahuna/tests/bench/report"
 	"kahuna/tests/bench/system"
 	"kahuna/tests/bench/workload"
@@ -128,6 +129,10 @@ func (r *stageRun) startTarget(ctx context.Context, t *target) (err error) {
 	t.found.ReadyMs = milliseconds(t.inst.Ready)
 	if t.group.part == report.Fleet || t.group.part == report.Growth {
 		return nil
+	}
+	if t.group.part == report.Java {
+		t.driver, err = java.NewDriver(ctx, r.dir, t.found.Name, t.inst.Addrs)
+		return err
 	}
 	if t.group.part == report.Recipes || t.group.part == report.Calls {
 		t.driver, err = workload.NewRecipeDriver(t.found.Name, t.inst.Addrs)

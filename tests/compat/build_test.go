@@ -30,7 +30,7 @@ func buildJava(t *testing.T) []string {
 
 	sources, _ := filepath.Glob(project + "/src/main/java/*.java") // The pattern is valid.
 	adapt := strings.NewReplacer("0 0 3 * * *", "* * * * * *")     // The job must become due.
-	for _, section := range []string{"Settings", "A lock with a fencing token", "A scheduled job that runs once", "A sequence"} {
+	for _, section := range []string{"Settings", "A scheduled job that runs once"} {
 		code := docrun.Blocks(t, "../../docs/guide/java.md", section, 1)[0]
 		file := filepath.Join(dir, regexp.MustCompile(`(?m)^class (\w+)`).FindStringSubmatch(code)[1]+".java")
 		if err := os.WriteFile(file, []byte(adapt.Replace(code)), 0o600); err != nil {

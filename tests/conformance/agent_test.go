@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -66,6 +67,8 @@ type agent struct {
 	name    string
 	process *os.Process
 	exited  chan struct{}
+	// small is set for the Java client. It has no watches, observers, transactions or adoptions, and all its holds are on leases.
+	small bool
 
 	mu      sync.Mutex
 	input   *json.Encoder
@@ -87,7 +90,17 @@ func startAgents(t *testing.T) []*agent {
 	for _, in := range installed(t, nodes) {
 		all = append(all, startAgent(t, in.name, exec.Command(in.interpreter, in.copy(t, "testdata/agent.mjs"))))
 	}
+	for _, in := range installed(t, javas) {
+		a := startAgent(t, in.name, exec.Command(in.interpreter, append(javaFlags(in.dir), "Agent")...))
+		a.small = true
+		all = append(all, a)
+	}
 	return all
+}
+
+// withoutSmall returns the agents whose clients have every feature.
+func withoutSmall(agents []*agent) []*agent {
+	return slices.DeleteFunc(slices.Clone(agents), func(a *agent) bool { return a.small })
 }
 
 func startAgent(t *testing.T, name string, cmd *exec.Cmd) *agent {

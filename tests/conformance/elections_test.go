@@ -1,8 +1,22 @@
 package conformance
 
-import "sync/atomic"
+import (
+	"path"
+	"sync/atomic"
+)
 
-// The scenarios in this file campaign on the caller's lease.
+// sharedElection has all agents stand in one election. Each leader also restores its key.
+func sharedElection(s *scenario) {
+	c, name := s.connect(s.addrs...), path.Dir(s.Name())
+	leader := s.do(request{Op: "campaign", On: c, Name: name, Value: s.agent.name, TTL: s.ttl.Milliseconds()})
+	s.expectHolders(name, leader.Value)
+	s.expect(request{Op: "get", On: c, Name: name}, s.agent.name)
+	s.operator.do("KDEL", name)
+	s.until("the leader has restored its key", func() bool { return s.operator.do("KGET", name).Text == s.agent.name })
+	s.do(request{Op: "release", On: leader.ID})
+}
+
+// The scenarios below campaign on the caller's lease.
 
 // electionOnLease ends leaderships in three ways, none of which affects the lease or its other key.
 func electionOnLease(s *scenario) {
@@ -11,7 +25,7 @@ func electionOnLease(s *scenario) {
 	lease := s.do(request{Op: "lease", On: c, TTL: s.ttl.Milliseconds()})
 	s.do(request{Op: "set", On: c, Name: other, Value: "up", Lease: lease.ID})
 	p.setFilter(func(c command) bool {
-		if c.args[0] == "LEASE" && c.args[1] != "RENEW" {
+		if c.args[0] == "LEASE" && c.args[1] != "RENEW" && c.args[1] != "NAMES" {
 			s.Errorf("the election has sent %q", c.args)
 		}
 		return true

@@ -3,6 +3,7 @@ package conformance
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -28,6 +29,7 @@ func startSuite(t *testing.T) suite {
 	if longtest.Full() { // The packages build while the cluster starts.
 		go pythons()
 		go nodes()
+		go javas()
 	}
 	k := suite{cluster: startCluster(t, program), agents: startAgents(t)}
 	k.crowd = startCrowd(t, k.cluster, k.agents)
@@ -47,6 +49,7 @@ func TestConformance(t *testing.T) {
 	plain := func(run func(*scenario)) plan {
 		return plan{ttl: renewedTTL, setup: func() ([]string, []func()) { return k.addrs, nil }, run: run}
 	}
+	needEveryFeature := []string{"SlowWatch", "Election", "KeptWatch", "StalledConsumer", "Adoption", "StuckRenewal"}
 	var running sync.WaitGroup
 	// The scenarios of a group run one after the other. All but those of the first mostly wait.
 	groups := [][]struct {
@@ -54,7 +57,7 @@ func TestConformance(t *testing.T) {
 		run  func(*scenario)
 	}{
 		{{"LockModes", lockModes}, {"LargeNumbers", largeNumbers}, {"SlowWatch", slowWatch}, {"LostReplies", lostReplies}, {"ErrorReplies", errorReplies}},
-		{{"LossAtRelease", lossAtRelease}, {"RepeatedRelease", repeatedRelease}},
+		{{"LossAtRelease", lossAtRelease}, {"RepeatedRelease", repeatedRelease}, {"SharedElection", sharedElection}},
 		{{"LongWait", longWait}, {"Election", election}, {"KeptWatch", keptWatch}, {"StalledConsumer", stalledConsumer}},
 		{{"Leases", leases}, {"Adoption", adoption}, {"CancelledWait", cancelledWait}},
 		{{"DelayedRelease", delayedRelease}},
@@ -70,7 +73,11 @@ func TestConformance(t *testing.T) {
 	for _, group := range longtest.Pick(groups[:1], groups) {
 		running.Go(func() {
 			for _, s := range group {
-				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, k.agents) })
+				agents := k.agents
+				if slices.Contains(needEveryFeature, s.name) {
+					agents = withoutSmall(agents)
+				}
+				t.Run(s.name, func(t *testing.T) { plain(s.run).execute(t, agents) })
 			}
 		})
 	}
@@ -89,7 +96,7 @@ func TestConformanceWhileNodesFail(t *testing.T) {
 	t.Parallel()
 	k := startSuite(t)
 	k.runAlone("LeaderKilled", plan{renewedTTL, k.killLeader, survive})
-	k.runAlone("Transfers", plan{renewedTTL, k.killLeader, transfers})
+	suite{k.cluster, withoutSmall(k.agents), k.crowd}.runAlone("Transfers", plan{renewedTTL, k.killLeader, transfers})
 	k.runAlone("LeaderFrozen", plan{renewedTTL, k.freezeLeader, survive})
 	k.runAlone("RollingRestart", plan{renewedTTL, k.restartAll, survive})
 	k.crowd.check()
@@ -173,8 +180,7 @@ func survive(s *scenario) {
 	balanced, balancer := s.connectByProxy()
 	s.operator.do("LOCK", behindBalancer, "operator", fmt.Sprint(longTTL))
 	balancedWaiter := s.agent.start(request{Op: "lock", On: balanced, Name: behindBalancer, TTL: longTTL, Wait: forever})
-	since := s.operator.do("TIMESTAMP").Int
-	watch := s.agent.start(request{Op: "pull", On: s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID, Count: 2})
+	checkWatch := s.watchTwoCommits(c, prefix)
 	s.operator.do("KSET", prefix+"before", "1", "NX")
 	s.awaitWaiters(busy, 1)
 	s.awaitWaiters(behindBalancer, 1)
@@ -188,14 +194,27 @@ func survive(s *scenario) {
 	s.expectHolders(busy, s.await(waiter, "").Value)
 	s.operator.do("UNLOCK", behindBalancer, "operator")
 	s.expectHolders(behindBalancer, s.await(balancedWaiter, "").Value)
-	if got, want := s.await(watch, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
-		s.Fatalf("the watch reported %q, want %q", got, want)
-	}
+	checkWatch()
 
 	time.Sleep(time.Until(began.Add(s.ttl))) // only what was renewed since is still valid
 	s.expectHeld(lock, hold)
 	s.expectHeld(election, leadership)
 	s.expectValid(lease, func() bool { return !s.operator.do("LEASE", "INFO", lease.Value).Nil() })
+}
+
+// watchTwoCommits begins to follow a prefix, and returns the check that the client has seen the keys "before" and "after".
+func (s *scenario) watchTwoCommits(c int, prefix string) (check func()) {
+	if s.agent.small {
+		mirror := s.do(request{Op: "mirror", On: c, Name: prefix}).ID
+		return func() { s.awaitMirror(mirror, "after=2 before=1") }
+	}
+	since := s.operator.do("TIMESTAMP").Int
+	watch := s.agent.start(request{Op: "pull", On: s.do(request{Op: "watch", On: c, Name: prefix, Since: since}).ID, Count: 2})
+	return func() {
+		if got, want := s.await(watch, "").Value, strings.Join(s.commitsSince(prefix, since), "\n"); got != want {
+			s.Fatalf("the watch reported %q, want %q", got, want)
+		}
+	}
 }
 
 // renewAtLimit checks that a holder can renew and release while its own waiters get no connection.

@@ -130,7 +130,7 @@ func unansweredChecks(s *scenario) {
 		if c.args[0] == "LOCKINFO" && !slices.Contains(c.args, "OWNER") {
 			s.Errorf("the check %q lists all holders", c.args)
 		}
-		c.client.silent.Store(c.args[0] == "LOCKINFO" || c.args[0] == "KGET")
+		c.client.silent.Store(c.args[0] == "LOCKINFO" || c.args[0] == "KGET" || slices.Contains(c.args, "NAMES"))
 		return !c.client.silent.Load()
 	})
 	time.Sleep(s.ttl * 4 / 3)

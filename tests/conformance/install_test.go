@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -122,4 +123,36 @@ func TestInstallGo(t *testing.T) {
 	p.install(docrun.Blocks(t, "../../docs/guide/go.md", "Depending on it", 1)[0])
 	p.Run("go run .")
 	p.Run("go mod vendor && rm ../kahuna && go build")
+}
+
+// TestInstallJava also runs the library's own tests, as mvn install does.
+func TestInstallJava(t *testing.T) {
+	longtest.SkipUnlessFull(t)
+	t.Parallel()
+	const guide = "../../docs/guide/java.md"
+	p := newProject(t)
+	p.commitSources()
+	p.Env = append(p.Env, "MAVEN_ARGS="+mavenFlags(filepath.Join(t.TempDir(), "repository")), "MAVEN_OPTS="+quickJVM)
+	blocks := docrun.Blocks(t, guide, "Install", 3)
+	p.Run(blocks[0])
+	p.expect("cat ../kahuna/clients/java/target/surefire-reports/*.txt", "Failures: 0, Errors: 0, Skipped: 0")
+	p.expect("cat ../kahuna/clients/java/target/maven-archiver/pom.properties", "version="+regexp.MustCompile(`kahuna-client:([\d.]+)`).FindStringSubmatch(blocks[2])[1])
+	p.write("pom.xml", "<project><modelVersion>4.0.0</modelVersion><groupId>example</groupId><artifactId>example</artifactId><version>1</version>"+
+		"<dependencies>"+blocks[1]+"</dependencies></project>")
+	p.write("Example.java", docrun.Blocks(t, guide, "A first program", 1)[0])
+	p.write("Candidate.java", docrun.Blocks(t, guide, "When a hold is lost", 1)[0])
+	p.write("Lead.java", `void main() throws InterruptedException {
+		var client = kahuna.Kahuna.connect("`+documentedAddr+`");
+		Candidate.run(client, "me", hold -> {
+			IO.println("led by " + client.get("scheduler").get().value());
+			if (client.next("terms") == 2) System.exit(0);
+			client.call("LOCKBREAK", "scheduler");
+		});
+	}`)
+	p.install("mvn org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=lib")
+	p.Run("javac -Xlint:all,-path -Werror -cp 'lib/*' *.java")
+	if out := p.Run("java -cp '.:lib/*' Example"); out != "beta is off\ninvoice 1\n" {
+		t.Errorf("the first program printed %q", out)
+	}
+	p.expect("java -cp '.:lib/*' Lead", " has ended\nled by me\n")
 }

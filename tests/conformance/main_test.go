@@ -154,6 +154,31 @@ var nodes = sync.OnceValues(func() (all []installation, err error) {
 	return all, nil
 })
 
+// mavenFlags makes Maven install into a private repository. It takes what it can from the user's, which it leaves unchanged.
+func mavenFlags(repository string) string {
+	home, _ := os.UserHomeDir() // Without one, Maven downloads everything.
+	return fmt.Sprintf("-B -q -Dmaven.repo.local=%s -Dmaven.repo.local.tail=%s", repository, filepath.Join(home, ".m2", "repository"))
+}
+
+// quickJVM shortens the start of a JVM, and saves the processors for the servers.
+const quickJVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+
+// javaFlags returns the arguments of java for the classes of an installation.
+func javaFlags(dir string) []string {
+	return append(strings.Fields(quickJVM), "-cp", dir+string(os.PathListSeparator)+filepath.Join(dir, "examples/java/target/lib/*"))
+}
+
+// javas installs the library with Maven, and compiles the agent and the examples against it. The compiler is also their linter.
+var javas = sync.OnceValues(func() ([]installation, error) {
+	dir := filepath.Join(scratch, "java")
+	const script = `mkdir -p "$0" && tar -c --exclude=target clients/java examples/java | tar -x -C "$0" &&
+		cp tests/conformance/testdata/Agent.java "$0" && cd "$0" && export MAVEN_ARGS="$1" MAVEN_OPTS="$2" &&
+		mvn -f clients/java install -Dmaven.test.skip && mvn -f examples/java &&
+		javac -Xlint:all,-path -Werror -cp 'examples/java/target/lib/*' -d . Agent.java examples/java/*.java`
+	_, err := run(root, "sh", "-c", script, dir, mavenFlags(filepath.Join(dir, "repository")), quickJVM)
+	return []installation{{"java", "java", dir}}, err
+})
+
 // writing serializes installation.write.
 var writing sync.Mutex
 

@@ -3,6 +3,8 @@ package conformance
 import (
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -110,5 +112,55 @@ func TestRenewedTLSFiles(t *testing.T) {
 		s.do(request{Op: "set", On: pool, Name: s.name("key"), Value: "v"})
 		s.step()
 		s.expect(request{Op: "get", On: pool, Name: s.name("key")}, "v")
+	}}.execute(t, startAgents(t))
+}
+
+// TestMoveToARunningCluster sends the clients' new connections to a cluster that has run beside theirs, as a migration through a
+// load balancer does. Their positions are valid timestamps there. Their other connections stay open at first.
+func TestMoveToARunningCluster(t *testing.T) {
+	longtest.SkipIfQuick(t)
+	t.Parallel()
+	first, second := startServer(t, t.TempDir()).Listen, startServer(t, t.TempDir()).Listen
+	plan{setup: func() ([]string, []func()) { return []string{first}, nil }, run: func(s *scenario) {
+		prefix, other := s.name(""), newOperator(s.T, client.Options{Addrs: []string{second}})
+		other.do("SET", prefix+"new", "2")
+		s.operator.do("SET", prefix+"old", "1")
+		c, p := s.connectByProxy()
+		mirror := s.do(request{Op: "mirror", On: c, Name: prefix}).ID
+		s.awaitMirror(mirror, "old=1")
+		var watch *call
+		if !s.agent.small {
+			watch = s.agent.start(request{Op: "pull", On: s.do(request{Op: "watch", On: c, Name: prefix, Since: s.operator.do("TIMESTAMP").Int}).ID, Count: 1})
+			s.awaitWatches(p, 2)
+		}
+
+		p.redirect(second)
+		s.caught(p.intercept("KCHANGES")).client.Close()
+		s.awaitMirror(mirror, "new=2")
+		s.operator.do("SET", prefix+"old", "3")
+		other.do("SET", prefix+"new", "4")
+		s.awaitMirror(mirror, "new=4")
+		if _, states := s.mirrored(mirror); fmt.Sprint(slices.Compact(states)) != "[old=1 new=2 new=4]" {
+			s.Errorf("the mirror has had the states %q", states)
+		}
+		if watch != nil {
+			s.await(watch, collected)
+		}
+	}}.execute(t, startAgents(t))
+}
+
+// TestConnectionsAreNamed checks that each client names all its connections after its program and its host.
+func TestConnectionsAreNamed(t *testing.T) {
+	t.Parallel()
+	addrs := []string{startServer(t, t.TempDir()).Listen}
+	plan{setup: func() ([]string, []func()) { return addrs, nil }, run: func(s *scenario) {
+		c, p := s.connectByProxy()
+		s.do(request{Op: "release", On: s.do(request{Op: "lock", On: c, Name: s.name("lock"), TTL: longTTL}).ID})
+		s.until("all connections have a name", func() bool {
+			list, ours := clientList(addrs[0]), p.localAddrs()
+			return len(ours) > 0 && !slices.ContainsFunc(ours, func(addr string) bool {
+				return !regexp.MustCompile(` addr=` + addr + ` .* name=(conformance\.test|agent\.py|agent\.mjs|Agent)@\S+ `).MatchString(list)
+			})
+		})
 	}}.execute(t, startAgents(t))
 }

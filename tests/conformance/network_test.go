@@ -83,7 +83,7 @@ func delayedRelease(s *scenario) {
 	commands := p.intercept("UNLOCK")
 	release := s.agent.start(request{Op: "release", On: first.ID})
 	late := s.caught(commands)
-	if !slices.Equal(late.args[3:], []string{"TOKEN", first.Value}) {
+	if !slices.Equal(late.args[3:5], []string{"TOKEN", first.Value}) {
 		s.Errorf("the release %q does not name the token %s", late.args, first.Value)
 	}
 	late.client.Close()
@@ -156,7 +156,7 @@ func delayedReplies(s *scenario) {
 		r.On, r.TTL = c, s.ttl.Milliseconds()
 		object, arrival, cut := s.do(r), make(chan time.Time, 1), false
 		p.setFilter(func(c command) bool {
-			if cut || c.args[0] != "LOCKEXTEND" && c.args[0] != "LEASE" {
+			if cut || c.args[0] != "LOCKEXTEND" && !slices.Contains(c.args, "RENEW") {
 				return !cut
 			}
 			cut = true

@@ -33,7 +33,7 @@ type recipes struct {
 
 func newRecipes(t *testing.T) *recipes {
 	longtest.Need(t, "git", "curl")
-	all := installed(t, pythons)
+	all, java := installed(t, pythons), installed(t, javas)[0]
 	examples, err := filepath.Abs(filepath.Join(root, "examples"))
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +43,7 @@ func newRecipes(t *testing.T) *recipes {
 	shell.Env = []string{"KAHUNA_ADDR=" + strings.Join(c.addrs, ","), "PYTHONPATH=" + all[0].dir, "PYTHONUNBUFFERED=1", "no_proxy=*",
 		"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@example.com"}
 	shell.Replace = []string{"python examples", all[0].interpreter + " " + examples, "PYTHON", all[0].interpreter,
+		"java -cp", "java " + quickJVM + " -cp", "examples/java", filepath.Join(java.dir, "examples", "java"),
 		"cron-once.sh", examples + "/shell/cron-once.sh", "apply-settings.sh", examples + "/shell/apply-settings.sh"}
 	return &recipes{&guide{newOperator(t, client.Options{Addrs: c.addrs}), shell}, c}
 }
@@ -235,16 +236,21 @@ func (r *recipes) awaitShards(workers int) {
 	})
 }
 
-// shards keeps three workers running. On the calm day, one of them is paused until the others have its shards.
+// shards keeps a Java worker and two Python workers running. On the calm day, one of each is paused in turn, until the others
+// have its shards.
 func (r *recipes) shards() recipe {
-	paused, _ := r.shell.Start(r.command("Share shards among workers", 4))
+	commands := strings.Split(strings.TrimSpace(docrun.Blocks(r.t, recipesGuide, "Share shards among workers", 4)[0]), "\n")
+	python, _ := r.shell.Start(commands[0])
 	r.await("the first shard", func() bool { return len(r.tokens("shards/63")) > 0 })
-	r.shell.Start(r.command("Share shards among workers", 4))
-	r.shell.Start(r.command("Share shards among workers", 4))
+	java, _ := r.shell.Start(commands[1])
+	r.shell.Start(commands[0])
 	return func(day string) func() {
 		return func() {
 			r.awaitShards(3)
-			if day == "calm" {
+			if day != "calm" {
+				return
+			}
+			for _, paused := range []*framework.Process{python, java} {
 				// The worker must not be paused inside a transaction, in which it locks the whole file.
 				r.python(fmt.Sprintf("db.execute('BEGIN IMMEDIATE'); os.kill(%d, %d)", paused.PID(), syscall.SIGSTOP))
 				r.awaitShards(2)

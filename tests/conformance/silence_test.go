@@ -65,6 +65,9 @@ func silentConnections(s *scenario) {
 		{"LOCK ", held, func(c int) request { return lockOnLease(c, "held", 1000) }},
 		{"UNLOCK", "", func(c int) request { return release(lockOnLease(c, "released", 0)) }},
 		{"LEASE REVOKE", "", func(c int) request {
+			if s.agent.small { // Its leaders have no lease of their own.
+				return release(request{Op: "lease", On: c, TTL: longTTL})
+			}
 			return release(request{Op: "campaign", On: c, Name: s.name("election"), TTL: longTTL})
 		}},
 		{"KSET", "", func(c int) request {
@@ -77,6 +80,9 @@ func silentConnections(s *scenario) {
 		}
 		p := startProxy(s.T, s.addrs[0])
 		r := test.prepare(s.connectWith(request{Addrs: []string{p.addr}, User: "app", Password: "secret"}))
+		if r.Op == "transfer" && s.agent.small {
+			continue
+		}
 		commands := p.silence(test.command)
 		call := s.agent.start(r)
 		s.caught(commands)
@@ -95,7 +101,7 @@ func silentConnections(s *scenario) {
 		s.expectHolders(s.name(name))
 	}
 	for _, name := range []string{"aborted/from", "committed/from"} {
-		if got := s.operator.do("GET", s.name(name)).Text; got != "-1" {
+		if got := s.operator.do("GET", s.name(name)).Text; got != "-1" && !s.agent.small {
 			s.Errorf("%s is %q after one transfer", name, got)
 		}
 	}

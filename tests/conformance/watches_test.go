@@ -25,7 +25,7 @@ func TestManyWatches(t *testing.T) {
 	longtest.SkipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, program)
-	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, startAgents(t))
+	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, withoutSmall(startAgents(t)))
 }
 
 func TestManyWatchesOnThePreviousRelease(t *testing.T) {
@@ -39,7 +39,7 @@ func TestManyWatchesOnThePreviousRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := startCluster(t, previous)
-	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, startAgents(t))
+	plan{setup: c.killFreezeSplit, run: manyWatches}.execute(t, withoutSmall(startAgents(t)))
 }
 
 // keptWatch checks that a watch stays in the server after its page.

@@ -59,9 +59,15 @@ type Recipe struct {
 	Worker func(connect Connect, n int) (load.Worker, error)
 }
 
+// The IDs of the recipes that only take a lock.
+const (
+	Mutex   = "mutex"
+	OwnLock = "own-lock"
+)
+
 // All lists the recipes that use plain commands.
 var All = []Recipe{
-	locking("mutex", "One lock for all clients", true, func(c *client) error {
+	locking(Mutex, "One lock for all clients", true, func(c *client) error {
 		return c.locked(false, func(Hold) error { return nil })
 	}),
 	locking("mutex-counter", "The same around a read and a fenced write", true, func(c *client) error {
@@ -73,7 +79,7 @@ var All = []Recipe{
 			return h.Put(c.key, next)
 		})
 	}),
-	locking("own-lock", "A lock for each client", false, func(c *client) error {
+	locking(OwnLock, "A lock for each client", false, func(c *client) error {
 		return c.locked(false, func(Hold) error { return nil })
 	}),
 	locking("fenced", "A lock for each client, and a fenced write", false, func(c *client) error {

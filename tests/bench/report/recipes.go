@@ -67,7 +67,10 @@ func writeCalls(b *strings.Builder, reports []*Report) {
 		}
 		fmt.Fprintf(b, "%s:\n\n", r.Setup)
 		writeHeader(b, 1, header...)
-		for _, one := range recipe.Calls {
+		for _, one := range slices.Concat(recipe.All, recipe.Calls) {
+			if !slices.ContainsFunc(present, func(name string) bool { return r.Cell(name, one.ID) != nil }) {
+				continue
+			}
 			line := []string{one.Title}
 			for _, name := range present {
 				line = append(line, r.Cell(name, one.ID).rateAndCPU())

@@ -13,6 +13,7 @@ import (
 const (
 	Recipes     = "recipes"
 	Calls       = "calls"
+	Java        = "java"
 	Compare     = "compare"
 	Partitions  = "partitions"
 	Scale       = "scale"

@@ -16,6 +16,7 @@ var sections = []struct {
 }{
 	{Recipes, "Recipes", writeRecipes},
 	{Calls, "Calls of the Go clients", writeCalls},
+	{Java, "Locks in Java", writeCalls},
 	{Compare, "One and three nodes", writeRows},
 	{Stores, "Larger values and stores", writeStores},
 	{Pessimistic, "Pessimistic transactions", writePessimistic},

@@ -20,12 +20,12 @@ import redis.clients.jedis.UnifiedJedis;
 
 /** Creates clients with the settings of docs/guide/java.md, whose class Kahuna has those for Sentinel mode. */
 final class Clients {
-    static final int TIMEOUT_MILLI = (int) Kahuna.TIMEOUT.toMillis();
+    static final int TIMEOUT_MILLI = (int) Libraries.TIMEOUT.toMillis();
     /** Bounds connecting and subscribing, which are slow while a busy machine loads Redisson's classes. */
     static final int SETUP_MILLI = 16_000;
 
     static Config redissonConfig(Set<String> sentinels) {
-        Config config = Kahuna.redisson(sentinels).setLockWatchdogTimeout(Load.TTL.toMillis());
+        Config config = Libraries.redisson(sentinels).setLockWatchdogTimeout(Load.TTL.toMillis());
         config.useSentinelServers().setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2)
                 .setConnectTimeout(SETUP_MILLI).setSubscriptionTimeout(SETUP_MILLI);
         return config.setNettyThreads(2);
@@ -55,7 +55,7 @@ final class Clients {
 
     static RedisCommands<String, String> lettuce(Set<String> sentinels) {
         String uri = "redis-sentinel://" + String.join(",", sentinels) + "?timeout=" + TIMEOUT_MILLI + "ms#kahuna";
-        return lettuce(RedisURI.create(uri), Kahuna.LETTUCE_OPTIONS);
+        return lettuce(RedisURI.create(uri), Libraries.LETTUCE_OPTIONS);
     }
 
     static RedisCommands<String, String> lettuce(HostAndPort at, ClientOptions options) {
@@ -70,19 +70,19 @@ final class Clients {
 
     static RedisAdvancedClusterCommands<String, String> lettuceCluster(List<HostAndPort> nodes) {
         RedisClusterClient client = RedisClusterClient.create(nodes.stream().map(Clients::uri).toList());
-        client.setOptions(ClusterClientOptions.builder(Kahuna.LETTUCE_OPTIONS)
+        client.setOptions(ClusterClientOptions.builder(Libraries.LETTUCE_OPTIONS)
                 .topologyRefreshOptions(ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build())
                 .build());
         return client.connect().sync();
     }
 
     static LettuceConnectionFactory spring(Set<String> sentinels) {
-        LettuceConnectionFactory connections = Kahuna.spring(sentinels);
+        LettuceConnectionFactory connections = Libraries.spring(sentinels);
         connections.afterPropertiesSet();
         return connections;
     }
 
     private static RedisURI uri(HostAndPort at) {
-        return RedisURI.builder().withHost(at.getHost()).withPort(at.getPort()).withTimeout(Kahuna.TIMEOUT).build();
+        return RedisURI.builder().withHost(at.getHost()).withPort(at.getPort()).withTimeout(Libraries.TIMEOUT).build();
     }
 }

@@ -16,7 +16,7 @@ final class Counters {
         Callable<Boolean> control = counter("lose-reply:control", Clients.lettuce(balancer, ClientOptions.create())::incr);
         Load.expectViolation("an increment was repeated", control::call);
 
-        count(load, "jedis", Kahuna.jedis(sentinels)::incr);
+        count(load, "jedis", Libraries.jedis(sentinels)::incr);
         count(load, "lettuce", Clients.lettuce(sentinels)::incr);
         count(load, "redisson", incrementer(Clients.redisson(sentinels)));
         Load.await("a client with Redisson's default timeout and retries", () -> {
@@ -30,7 +30,7 @@ final class Counters {
         count(load, "lettuce-cluster", Clients.lettuceCluster(cluster)::incr);
         count(load, "redisson-cluster", incrementer(Clients.redissonCluster(cluster)));
 
-        UnifiedJedis jedis = Kahuna.jedis(sentinels);
+        UnifiedJedis jedis = Libraries.jedis(sentinels);
         UnifiedJedis lossy = Clients.jedis(balancer);
         var next = new AtomicLong(1);
         load.repeat("sequence", () -> {

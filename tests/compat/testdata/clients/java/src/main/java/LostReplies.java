@@ -37,14 +37,14 @@ final class LostReplies {
         writes.repeats("lettuce-default", Clients.lettuce(balancer, ClientOptions.create())::incr);
         writes.repeats("lettuce-filter", Clients.lettuce(balancer, ClientOptions.builder().replayFilter(command -> true).build())::incr);
         var spring = new LettuceConnectionFactory(new RedisStandaloneConfiguration(balancer.getHost(), balancer.getPort()),
-                Kahuna.spring(sentinels).getClientConfiguration());
+                Libraries.spring(sentinels).getClientConfiguration());
         spring.afterPropertiesSet();
         writes.reportsError("spring", new StringRedisTemplate(spring).opsForValue()::increment);
 
         int retries = new Config().useSingleServer().getRetryAttempts();
         writes.repeats("redisson-default-script", key -> incrementInScript(redisson(balancer, retries), key));
         writes.reportsError("redisson-default-incr", key -> redisson(balancer, retries).getAtomicLong(key).incrementAndGet());
-        int retriesOfGuide = Kahuna.redisson(sentinels).useSentinelServers().getRetryAttempts();
+        int retriesOfGuide = Libraries.redisson(sentinels).useSentinelServers().getRetryAttempts();
         writes.reportsError("redisson-script", key -> incrementInScript(redisson(balancer, retriesOfGuide), key));
     }
 

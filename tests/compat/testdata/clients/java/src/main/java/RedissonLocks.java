@@ -42,7 +42,7 @@ final class RedissonLocks {
     private static void listen(List<HostAndPort> cluster) throws Exception {
         HostAndPort at = cluster.get(0);
         RedissonClient clustered = Clients.redissonCluster(cluster);
-        try (var admin = new Jedis(at.getHost(), at.getPort(), (int) Kahuna.TIMEOUT.toMillis())) {
+        try (var admin = new Jedis(at.getHost(), at.getPort(), (int) Libraries.TIMEOUT.toMillis())) {
             admin.configSet("notify-keyspace-events", "E$");
             var attempts = new AtomicInteger();
             Load.await("a second call of a listener", () -> {
@@ -84,7 +84,7 @@ final class RedissonLocks {
         }));
     }
 
-    /** Runs the guide's fenced lock in two clients, and checks mutual exclusion and the order of the tokens. */
+    /** Runs the fenced lock in two clients, and checks mutual exclusion and the order of the tokens. */
     private static void contend(Load load, String name, List<RedissonClient> clients) {
         var holders = new AtomicInteger();
         var lastToken = new AtomicLong();
