@@ -22,7 +22,7 @@ func clientRow() command.Row {
 			{Name: "setinfo", Arity: 4, Flags: flags + " fast", Syntax: "LIB-NAME libname | LIB-VER libver", Since: "7.2.0",
 				Parse: parseClientSetInfo, Summary: "Record the name or version of the client library."},
 			{Name: "info", Arity: 2, Since: "6.2.0", Parse: command.NoArgs(runClientInfo),
-				Summary: "Describe this connection in the format of CLIENT LIST."},
+				Summary: "Describe this connection in the format of CLIENT LIST, without the tot-net and tot-cmds fields."},
 			{Name: "list", Arity: -2, Flags: flags + " admin", Syntax: "[TYPE type] [ID client-id [client-id ...]]", Since: "2.4.0",
 				Complexity: command.Linear("client connections"), Parse: parseClientList,
 				Summary: "List the client connections of this node."},
@@ -96,7 +96,7 @@ func parseClientSetInfo(p *command.Parser) command.Request {
 func runClientInfo(c *command.Call) {
 	s := sessionOf(c.Host)
 	s.info.proto.Store(int32(c.W.Proto()))
-	c.W.Verbatim("txt", s.info.line())
+	c.W.Verbatim("txt", s.info.line(false))
 }
 
 func parseClientList(p *command.Parser) command.Request {
@@ -120,7 +120,7 @@ func parseClientList(p *command.Parser) command.Request {
 		sessionOf(c.Host).info.proto.Store(int32(c.W.Proto()))
 		for _, s := range handlerOf(c.Host).clients.all() {
 			if (kind == "" || kind == s.info.kind()) && (ids == nil || ids[s.Conn.ID]) {
-				b.WriteString(s.info.line())
+				b.WriteString(s.info.line(true))
 			}
 		}
 		c.W.Verbatim("txt", b.String())

@@ -27,7 +27,7 @@ func configRow() command.Row {
 				Summary: "Return the settings that match the patterns, as a map. Includes the Redis settings that common tools query."},
 			{Name: "set", Arity: -4, Audit: auditSettings, Syntax: "parameter value [parameter value ...]", Since: "2.0.0",
 				Complexity: command.Linear("settings"), Parse: parseConfigSet,
-				Summary: "Change settings. requirepass, notify-keyspace-events, replication-factor, leader-zones and history-retention-ms change " +
+				Summary: "Change settings. requirepass, audit-prefixes, notify-keyspace-events, replication-factor, leader-zones and history-retention-ms change " +
 					"permanently for the whole cluster, and sequence-skip 0 ends the skip of new sequences after a restore. These change on this node until it restarts: timeout, maxclients, " +
 					"tcp-keepalive, loglevel, slowlog-log-slower-than, slowlog-max-len, latency-tracking, " +
 					"latency-tracking-info-percentiles, acllog-max-len, protected-mode, tracking-table-max-keys, " +
@@ -49,6 +49,7 @@ func builtinTunables(h *Handler) []Tunable {
 		WholeNumber{"slowlog-log-slower-than", -1, 1 << 62, slow.Threshold.Load, slow.Threshold.Store}.Tunable(),
 		passwordTunable(h.auth),
 		eventsTunable(&h.events),
+		auditPrefixesTunable(h),
 		intTunable("acllog-max-len", 0, auth.MaxLogLen, log.MaxLen, log.SetMaxLen),
 		intTunable("tracking-table-max-keys", 1, 100_000_000, h.tracking.Limit, h.tracking.SetLimit),
 		boolTunable("latency-tracking", &h.Stats.LatencyTracking),

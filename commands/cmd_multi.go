@@ -92,6 +92,7 @@ func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVer
 		x.w.Truncate(offset)
 		x.w.SetProto(proto)
 		x.w.Error(command.ErrorText(err))
+		s.audit.noteReply(x.w.Bytes()[offset:], q.lines...)
 	case !done:
 		x.w.Truncate(offset)
 		x.w.NullArray()
@@ -105,6 +106,7 @@ func (t *sessionTxn) replyExec(x *execution, q *multiQueue, watched []op.ReadVer
 // request is an assertion.
 func performQueued(ctx context.Context, c *command.Call, r *command.Request, line *commandLine) error {
 	offset := c.W.Len()
+	c.Row = line.row
 	err := c.Perform(ctx, r)
 	if user, ok := err.(resp.Error); ok {
 		if isAssertion(line.args) {

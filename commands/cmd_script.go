@@ -216,7 +216,7 @@ func (h *scriptHost) Call(args [][]byte, reply *resp.Writer, unused bool) error 
 	}
 	h.wrote = h.wrote || row.Has("write") || row.Publishes()
 	h.call = *h.tx.TxnCall(reply, h.tx.Doer)
-	h.call.ReplyUnused = unused
+	h.call.Row, h.call.ReplyUnused = row, unused
 	began := h.s.h.Now()
 	err := h.call.Perform(h.ctx, &h.request)
 	if user, ok := errors.AsType[resp.Error](err); ok {

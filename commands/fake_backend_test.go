@@ -332,6 +332,12 @@ func (s *state) run(o op.Op, now op.Timestamp) op.Result {
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
 	case *op.CountDatabase:
 		return op.Result{Int: int64(len(s.scan(&op.Scan{Space: o.Space, Prefix: o.DB.Prefix(), From: o.From, To: o.To, Limit: 1 << 30}, now).Items))}
+	case *op.Usage: // Each live key takes one byte.
+		res := s.scan(&op.Scan{Space: o.Space, Prefix: o.Prefix, Limit: 1 << 30}, now)
+		for i := range res.Items {
+			res.Items[i].Rev, res.Items[i].Deleted = 1, o.Old
+		}
+		return res
 	case *op.BeginFlush:
 		return s.flush(o, now)
 	case *op.History:

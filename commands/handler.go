@@ -90,6 +90,9 @@ type Handler struct {
 	events   notifications
 	pause    pause
 
+	// auditPrefixes has the words of audit-prefixes. It is nil if there are none.
+	auditPrefixes atomic.Pointer[[]string]
+
 	switchPause *switchPause // nil unless Options.MayBeMaster is set
 
 	replyTimes func() ReplyTimes

@@ -42,6 +42,8 @@ func (h host) Authorize(row *command.Row, args [][]byte) error {
 	return nil
 }
 
+func (h host) MayRun(name string) bool { return h.s.auth.mayRun(name) }
+
 func (h host) Queuing() bool { return h.s.txn.multi != nil }
 
 func (h host) ReadsPast() bool { return h.s.txn.interactive != nil && h.s.txn.past }
@@ -69,7 +71,8 @@ func (h host) run(ctx context.Context, c *command.Call, job *coord.Job) (coord.O
 }
 
 func (h host) Background() *command.Call {
-	s := h.s.h.OpenLocal(command.Conn{}, h.s.auth.entry.Load())
+	s := h.s.h.OpenLocal(command.Conn{Remote: h.s.Conn.Remote}, h.s.auth.entry.Load())
+	s.info.setName(h.s.info.getName())
 	s.txn.command = h.s.txn.command
 	return s.NewCall(&resp.Writer{})
 }

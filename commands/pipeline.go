@@ -138,6 +138,7 @@ func (s *Session) complete(x *execution, r *command.Request, offset int, err err
 		x.w.Error(command.ErrorText(err))
 	}
 	r.Failed = command.IsError(x.w, offset)
+	s.audit.noteReply(x.w.Bytes()[offset:], s.txn.command)
 	s.tracking.confirm(*r)
 	s.tracking.noteBlocking(r, x.args)
 	s.tracking.reportWrites(x.w)
@@ -256,7 +257,7 @@ func (s *Session) runTransaction(x *execution, at int) {
 // replyBefore writes the missing replies below an index of the batch. out has the outcomes of their operations.
 func (s *Session) replyBefore(x *execution, end int, out []op.Outcome) {
 	b := &s.batch
-	s.writeReplies(x.ctx, b.call, b.requests[b.replied:end], out)
+	s.writeReplies(x.ctx, b.call, b.requests[b.replied:end], b.lines[b.replied:end], out)
 	b.replied = end
 }
 
@@ -315,8 +316,8 @@ func (s *Session) sendIfDue(x *execution) {
 }
 
 // writeReplies writes the replies of batchable requests. out holds the outcomes of all their
-// operations, in order.
-func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []command.Request, out []op.Outcome) {
+// operations, in order. lines is nil for the requests of EXEC.
+func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []command.Request, lines []batchedLine, out []op.Outcome) {
 	var now op.Timestamp
 	for i := range requests {
 		r := &requests[i]
@@ -333,6 +334,9 @@ func (s *Session) writeReplies(ctx context.Context, c *command.Call, requests []
 		offset := c.W.Len()
 		r.Write(ctx, c, mine, now)
 		r.Failed = command.IsError(c.W, offset)
+		if r.Failed && lines != nil {
+			s.audit.noteReply(c.W.Bytes()[offset:], lines[i].commandLine)
+		}
 		s.tracking.reportWrites(c.W)
 	}
 }

@@ -16,6 +16,14 @@ type batchedLine struct {
 	queue *multiQueue // of EXEC
 }
 
+// commands returns the command, or those that an EXEC runs.
+func (l *batchedLine) commands() []commandLine {
+	if l.queue != nil {
+		return l.queue.lines
+	}
+	return []commandLine{l.commandLine}
+}
+
 // batchedQueueBytesMax limits the commands of an EXEC that waits in the batch, where no account covers them.
 const batchedQueueBytesMax = 64 << 10
 
@@ -108,10 +116,9 @@ func (s *Session) step(index int) (step coord.Step) {
 	x, at := b.x, b.at[b.ran+index]
 	run := &shippedRun{local: true}
 	run.proto = x.w.Proto()
+	run.lines, run.requests = b.lines[at].commands(), b.requests[at:at+1]
 	if q := b.lines[at].queue; q != nil {
-		run.multi, run.lines, run.requests = true, q.lines, q.requests
-	} else {
-		run.lines, run.requests = []commandLine{b.lines[at].commandLine}, b.requests[at:at+1]
+		run.multi, run.requests = true, q.requests
 	}
 	ok := s.batchesTransactions()
 	for i := range run.lines {
@@ -143,6 +150,7 @@ func (s *Session) replyToStep(x *execution, at int, out *op.Outcome) {
 	offset := x.w.Len()
 	if out.Err != nil {
 		x.w.Error(command.ErrorText(out.Err))
+		s.audit.noteReply(x.w.Bytes()[offset:], b.lines[at].commands()...)
 	} else {
 		var reply command.LeaderReply
 		reply, s.pubsub.outbox = s.decodeLeaderReply(out.Value)

@@ -35,8 +35,8 @@ func (s *Session) replyTimeFields() command.Map {
 	times.Usual = max(times.Usual, 2*s.h.clients.longestDelay(s.auth.entry.Load(), s.h.Now()))
 	times.Longest = max(times.Longest, times.Usual)
 	topology := s.h.Cluster.Topology()
-	return command.Map{{"cluster-state", topology.State()}, {"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()},
-		{"cluster-id", s.h.identity().ClusterID}}
+	return command.Map{{"cluster-id", s.h.identity().ClusterID}, {"cluster-state", topology.State()},
+		{"usual-reply-ms", times.Usual.Milliseconds()}, {"longest-reply-ms", times.Longest.Milliseconds()}}
 }
 
 // delaysValidPerSession is how long, for each session, the result of a scan of all sessions is reused. Every connection of

@@ -136,6 +136,7 @@ func (s *Session) Close() {
 	}
 	s.CloseBackup()
 	s.admission.leave()
+	s.info.reportUsage()
 	s.h.clients.remove(s)
 }
 
@@ -289,7 +290,7 @@ func (s *Session) parse(line commandLine) command.Request {
 	row := line.row
 	p := command.Parser{Client: &s.Client, Row: row, DB: line.db}
 	p.Args = p.QualifyKeys(line.args)[row.Words():]
-	if row.MinVersion > op.Oldest && !p.Require(row.MinVersion, strings.ToUpper(strings.ReplaceAll(row.FullName(), "|", " "))) {
+	if row.MinVersion > op.Oldest && !p.Require(row.MinVersion, commandName(row)) {
 		return command.Request{Err: p.Err}
 	}
 	r := row.Parse(&p)

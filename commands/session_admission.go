@@ -186,8 +186,13 @@ func (a *sessionAdmission) record() {
 	if a.x == nil {
 		return
 	}
+	took := max(a.x.began.Sub(a.since), 0)
 	if a.user != nil {
-		a.user.Record(a.commands, a.x.began.Sub(a.since))
+		a.user.Record(a.commands, took)
+	}
+	if a.s != nil {
+		a.s.info.commands.Add(a.commands)
+		a.s.info.commandTime.Add(int64(took))
 	}
 	a.commands, a.since = 0, a.x.began
 }

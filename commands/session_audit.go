@@ -46,10 +46,14 @@ func auditSettings(args []string, failed bool) []string {
 type sessionAudit struct {
 	s       *Session
 	pending []pendingAudit
+	// heldWrites is the set of the writes in pending.
+	heldWrites map[keyWrite]bool
 }
 
+// pendingAudit is a privileged command, which has a row, or the write of a key.
 type pendingAudit struct {
 	row   *command.Row
+	write keyWrite
 	event audit.Event
 }
 
@@ -59,6 +63,7 @@ const pendingAuditsMax = 1000
 const (
 	outcomeOK         = "ok"
 	outcomeRolledBack = "rolled back"
+	outcomeUncertain  = "UNCERTAIN"
 )
 
 // wrap returns a request that executes r and records it. Top-level commands, MULTI, BEGIN and
@@ -71,7 +76,7 @@ func (a *sessionAudit) wrap(line commandLine, r *command.Request) command.Reques
 		for i, arg := range args {
 			words[i] = string(arg)
 		}
-		e := a.event(row, row.Audit(words, err != nil), outcomeOf(err))
+		e := a.event(audit.Line(commandName(row), row.Audit(words, err != nil)), outcomeOf(err))
 		e.Database = int(line.db)
 		if err == nil && c.InTxn && row.Has("write") {
 			a.hold(row, e)
@@ -82,9 +87,13 @@ func (a *sessionAudit) wrap(line commandLine, r *command.Request) command.Reques
 	}}
 }
 
-func (a *sessionAudit) event(row *command.Row, args []string, outcome string) audit.Event {
-	name := strings.ToUpper(strings.ReplaceAll(row.FullName(), "|", " "))
-	return audit.Event{User: a.s.auth.userName(), Client: a.s.Conn.Remote, Command: audit.Line(name, args), Outcome: outcome}
+// commandName returns the name of a command as users type it.
+func commandName(row *command.Row) string {
+	return strings.ToUpper(strings.ReplaceAll(row.FullName(), "|", " "))
+}
+
+func (a *sessionAudit) event(command, outcome string) audit.Event {
+	return audit.Event{User: a.s.auth.userName(), Client: a.s.Conn.Remote, Name: a.s.info.getName(), Command: command, Outcome: outcome}
 }
 
 // outcomeOf returns only the prefix of an error, because its text can quote a secret.
@@ -106,11 +115,11 @@ func (a *sessionAudit) hold(row *command.Row, e audit.Event) {
 			}
 		}
 	}
-	a.pending = append(a.pending, pendingAudit{row, e})
+	a.pending = append(a.pending, pendingAudit{row: row, event: e})
 }
 
 // discard drops the entries of a transaction's attempt that is repeated.
-func (a *sessionAudit) discard() { a.pending = nil }
+func (a *sessionAudit) discard() { a.pending, a.heldWrites = nil, nil }
 
 // recordPending records the held entries from index from on. Their writes were committed, or failed with
 // err, or else were rolled back.
@@ -119,20 +128,27 @@ func (a *sessionAudit) recordPending(from int, committed bool, err error) {
 		return
 	}
 	outcome := outcomeOf(err)
-	if !committed && outcome != "UNCERTAIN" {
+	if !committed && outcome != outcomeUncertain {
 		outcome = outcomeRolledBack
 	}
 	for _, p := range a.pending[from:] {
 		p.event.Outcome = outcome
 		a.s.h.audit.Record(p.event)
+		delete(a.heldWrites, p.write)
+	}
+	if from == 0 {
+		a.heldWrites = nil
 	}
 	a.pending = slices.Clone(a.pending[:from]) // frees the recorded entries
 }
 
 // denied records that the user lacks the permission for a command.
-func (a *sessionAudit) denied(row *command.Row) {
+func (a *sessionAudit) denied(row *command.Row, args [][]byte) {
 	if row.Audit != nil {
-		a.s.h.audit.Deny(a.event(row, nil, "NOPERM"))
+		a.s.h.audit.Deny(a.event(commandName(row), "NOPERM"))
+	}
+	for _, w := range a.namedWrites(commandLine{row, args, a.s.database()}) {
+		a.s.h.audit.Deny(a.writeEvent(w, "NOPERM"))
 	}
 }
 

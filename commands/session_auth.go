@@ -128,7 +128,7 @@ func (a *sessionAuth) authorize(row *command.Row, args [][]byte) string {
 	}
 	a.s.noteRefusal(row, args)
 	if !a.s.Conn.Quiet {
-		a.logPermissionDenied(why, a.logContext(), row, args[at])
+		a.logPermissionDenied(why, a.logContext(), row, args, at)
 	}
 	return "NOPERM " + deniedText(user, row, why, args[at], false)
 }
@@ -155,7 +155,7 @@ func (a *sessionAuth) authorizeInScript(row *command.Row, args [][]byte) error {
 	if why == acl.Allowed {
 		return nil
 	}
-	a.logPermissionDenied(why, "lua", row, args[at])
+	a.logPermissionDenied(why, "lua", row, args, at)
 	return resp.Error("ERR ACL failure in script: " + deniedText(user, row, why, args[at], false))
 }
 
@@ -174,7 +174,7 @@ func (a *sessionAuth) reauthorize(q *multiQueue, i int) command.Request {
 	if why == acl.Allowed {
 		return q.requests[i]
 	}
-	a.logPermissionDenied(why, "multi", line.row, line.args[at])
+	a.logPermissionDenied(why, "multi", line.row, line.args, at)
 	return command.Request{Err: "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. " +
 		"This command is no longer allowed for the following reason: " + changedReasons[why]}
 }
@@ -214,14 +214,14 @@ func (a *sessionAuth) permittedKeys(keys []string) (some []string) {
 	return some
 }
 
-func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *command.Row, arg []byte) {
+func (a *sessionAuth) logPermissionDenied(why acl.Verdict, context string, row *command.Row, args [][]byte, at int) {
 	d := auth.Denial{Context: context, User: a.userName(), Object: row.ACLName()}
 	d.Reason = [...]string{acl.ByCommand: "command", acl.ByKey: "key", acl.ByChannel: "channel"}[why]
 	if why != acl.ByCommand {
-		d.Object = string(arg[:min(len(arg), a.s.h.Limits.NameBytes)])
+		d.Object = string(args[at][:min(len(args[at]), a.s.h.Limits.NameBytes)])
 	}
 	a.logDenial(d)
-	a.s.audit.denied(row)
+	a.s.audit.denied(row, args)
 }
 
 // logContext returns the context in the ACL log of a command outside a script.
@@ -237,6 +237,6 @@ func (a *sessionAuth) logDenial(d auth.Denial) {
 		return
 	}
 	now := a.s.h.Now()
-	d.First, d.Last, d.Client = now, now, strings.TrimSuffix(a.s.info.line(), "\n")
+	d.First, d.Last, d.Client = now, now, strings.TrimSuffix(a.s.info.line(false), "\n")
 	a.s.h.auth.Log.Add(d)
 }

@@ -1,13 +1,16 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/redis/pubsub"
+	"kahuna/internal/redis/stats"
 )
 
 // clientInfo is what CLIENT LIST shows about a session. It is safe for concurrent use.
@@ -20,6 +23,8 @@ type clientInfo struct {
 	db      atomic.Uint32 // the selected op.DB
 	queued  atomic.Int32  // commands queued in MULTI, or -1 outside MULTI
 	watches atomic.Int32
+	// commands counts those that have arrived, and commandTime is the time.Duration that they took.
+	commands, commandTime atomic.Int64
 
 	sentLowerCase  atomic.Bool            // see noteCase
 	refusedLibrary atomic.Pointer[string] // see noteRefusal
@@ -28,6 +33,8 @@ type clientInfo struct {
 	name    string
 	libName string
 	libVer  string
+	// reported is the usage that reportUsage has added so far.
+	reported stats.ClientUsage
 }
 
 func (ci *clientInfo) setName(name string) {
@@ -36,9 +43,32 @@ func (ci *clientInfo) setName(name string) {
 	ci.name = name
 }
 
+// usage returns what the connection has used since it was opened.
+func (ci *clientInfo) usage() stats.ClientUsage {
+	u := stats.ClientUsage{Commands: ci.commands.Load(), CommandTime: time.Duration(ci.commandTime.Load())}
+	if count := ci.s.Conn.Bytes; count != nil {
+		u.BytesIn, u.BytesOut = count()
+	}
+	return u
+}
+
+// reportUsage adds the usage since its last call to the node's table of clients.
+func (ci *clientInfo) reportUsage() {
+	ci.mu.Lock()
+	defer ci.mu.Unlock()
+	total := ci.usage()
+	if total == ci.reported {
+		return
+	}
+	host, _, _ := net.SplitHostPort(ci.s.Conn.Remote) // A local session has no address.
+	ci.s.h.Stats.Clients.Add(ci.name, cmp.Or(host, ci.s.Conn.Remote), total.Plus(-1, ci.reported), ci.s.h.Now())
+	ci.reported = total
+}
+
 // line returns the session's line of CLIENT LIST. It has every field that Redis has, because
-// clients require them; the memory fields are always zero.
-func (ci *clientInfo) line() string {
+// clients require them; the memory fields are always zero. The reply to CLIENT INFO lacks the totals,
+// because libraries that parse it reject unknown fields.
+func (ci *clientInfo) line(totals bool) string {
 	ci.mu.Lock()
 	name, libName, libVer := ci.name, ci.libName, ci.libVer
 	ci.mu.Unlock()
@@ -62,10 +92,13 @@ func (ci *clientInfo) line() string {
 	if flags += ci.s.tracking.flags(); flags == "" {
 		flags = "N"
 	}
+	extra := ""
+	if u := ci.usage(); totals {
+		extra = fmt.Sprintf(" tot-net-in=%d tot-net-out=%d tot-cmds=%d", u.BytesIn, u.BytesOut, u.Commands)
+	}
 	// Only a connection with a watch set has this field, because the parser of an existing program may reject it.
-	feedWatches := ""
 	if set := ci.s.Watches.Set.Load(); set != nil {
-		feedWatches = fmt.Sprint(" kwatch=", set.Len())
+		extra += fmt.Sprint(" kwatch=", set.Len())
 	}
 	return fmt.Sprintf(
 		"id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d "+
@@ -74,7 +107,7 @@ func (ci *clientInfo) line() string {
 		ci.s.Conn.ID, ci.s.Conn.Remote, ci.s.Conn.Local, name, int64(now.Sub(ci.since).Seconds()),
 		max(now.UnixMilli()-ci.seen.Load(), 0)/1000,
 		flags, ci.db.Load(), sub, psub, ssub, multi, ci.watches.Load(), cmd, ci.s.auth.userName(), ci.s.tracking.redirectID(),
-		max(ci.proto.Load(), 2), libName, libVer, feedWatches)
+		max(ci.proto.Load(), 2), libName, libVer, extra)
 }
 
 // kind returns the client type.

@@ -213,7 +213,7 @@ func (t *sessionTxn) writeLeaderReply(x *execution, q *multiQueue, reply command
 	x.w.Array(len(q.lines))
 	for i, line := range q.lines {
 		if line.publishes() {
-			t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests[i:i+1], nil)
+			t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests[i:i+1], nil, nil)
 			continue
 		}
 		x.w.Raw(others[0])
@@ -225,7 +225,7 @@ func (t *sessionTxn) writeLeaderReply(x *execution, q *multiQueue, reply command
 // writeReplies writes the reply of EXEC from the outcomes of all operations.
 func (t *sessionTxn) writeReplies(x *execution, q *multiQueue, out []op.Outcome) {
 	x.w.Array(len(q.requests))
-	t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests, out)
+	t.s.writeReplies(x.ctx, t.s.NewCall(x.w), q.requests, nil, out)
 }
 
 // execReads runs a queue without writes or watches on a snapshot.
@@ -309,6 +309,9 @@ func (t *sessionTxn) transact(ctx context.Context, job *coord.Job) (coord.Outcom
 	})
 	if out.Reply != nil {
 		t.s.audit.discard() // The entries are those of an attempt that has not committed.
+	}
+	if !out.Done || err != nil {
+		t.s.audit.discardWrites()
 	}
 	t.s.audit.recordPending(0, out.Done && err == nil, err)
 	if out.Done && err == nil {

@@ -17,12 +17,12 @@ import (
 
 // A command that executes as a transaction runs at the leader of its keys (see coord.Job). If that is
 // another node, the command line is shipped there and executed as inside MULTI, in a session that
-// exists only for it. The reply and the published messages come back, and for a tracking client
-// the keys that were written.
+// exists only for it. The reply and the published messages come back, the audited writes, and for a
+// tracking client the keys that were written.
 //
 // The leader declines whatever depends on the client's node, and that node then runs the command
 // itself. This applies to a denied permission, which belongs in its ACL log, to a command that is
-// audited or concerns the node or the connection, and to a script that runs long enough for the
+// privileged or concerns the node or the connection, and to a script that runs long enough for the
 // client to kill it.
 
 const (
@@ -74,6 +74,7 @@ const (
 	entryMessage      byte = iota // a channel and a payload
 	entryShardMessage             // the same
 	entryWrittenKey               // a stored name
+	entryAuditedWrite             // a command's name and a stored name; from cluster version 11 on
 )
 
 func rulesOf(user *acl.User) string {
@@ -174,6 +175,7 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 	w.SetProto(r.proto)
 	c := s.TxnCall(w, tx)
 	s.pubsub.outbox, r.declined = nil, false
+	defer s.audit.discard() // Only the reply of the attempt that commits is decoded.
 	if r.multi {
 		w.Array(len(r.requests))
 		for i := 0; i < len(r.requests) && err == nil && w.Len() <= shippedReplyBytesMax; i++ {
@@ -182,6 +184,7 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 			r.requests[i].Failed = command.IsError(w, offset)
 		}
 	} else {
+		c.Row = r.lines[0].row
 		err = c.Perform(ctx, &r.requests[0])
 	}
 	if r.local && errors.Is(err, script.ErrLimit) { // A script that was killed must not run again.
@@ -192,6 +195,7 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 		w.Reset()
 		w.Error(string(user))
 		s.pubsub.outbox = nil
+		s.audit.discard()
 	}
 	written, writesAll := s.Written.Take()
 	if err != nil && !refused || r.declined || writesAll || w.Len() > shippedReplyBytesMax {
@@ -208,6 +212,9 @@ func (r *shippedRun) attempt(ctx context.Context, s *Session, tx command.Doer) (
 	for _, key := range written {
 		reply = codec.AppendBytes(append(reply, entryWrittenKey), key)
 	}
+	for _, p := range s.audit.pending {
+		reply = codec.AppendBytes(codec.AppendBytes(append(reply, entryAuditedWrite), p.write.command), p.write.key)
+	}
 	if len(reply) > 2*shippedReplyBytesMax {
 		return nil, errDeclined
 	}
@@ -223,16 +230,19 @@ func (s *Session) decline() bool {
 	return s.shipped != nil
 }
 
-// decodeLeaderReply decodes the result of shippedRun.attempt, and notes the keys that were written.
+// decodeLeaderReply decodes the result of shippedRun.attempt, which has committed, and notes the keys that were written.
 func (s *Session) decodeLeaderReply(b []byte) (reply command.LeaderReply, outbox []pubsub.Message) {
 	d := codec.NewDecoder(b)
 	for reply = d.Bytes(); d.More(); {
 		kind := d.Byte()
-		if kind == entryWrittenKey {
+		switch kind {
+		case entryWrittenKey:
 			s.Written.NoteKey(d.Bytes())
-			continue
+		case entryAuditedWrite:
+			s.h.audit.Record(s.audit.writeEvent(keyWrite{d.Text(), d.Text()}, outcomeOK))
+		default:
+			outbox = append(outbox, pubsub.Message{Shard: kind == entryShardMessage, Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})
 		}
-		outbox = append(outbox, pubsub.Message{Shard: kind == entryShardMessage, Channel: slices.Clone(d.Bytes()), Payload: slices.Clone(d.Bytes())})
 	}
 	return reply, outbox
 }

@@ -3,6 +3,7 @@ package commands
 import (
 	"fmt"
 	"net/url"
+	"time"
 
 	"kahuna/commands/command"
 	"kahuna/internal/redis/acl"
@@ -23,6 +24,15 @@ func (h *Handler) UserUsage() []stats.UserUsage {
 		u.LongWork, u.LongWorkWait = long[u.Name].Held, long[u.Name].Waited
 	}
 	return all
+}
+
+// RecentClients returns the result of stats.Clients.Recent. The open connections add their usage only in this call, so it must
+// also run every stats.ClientInterval.
+func (h *Handler) RecentClients() (byName map[string]stats.ClientUsage, period time.Duration) {
+	for _, s := range h.clients.all() {
+		s.info.reportUsage()
+	}
+	return h.Stats.Clients.Recent(h.Now())
 }
 
 func (h *Handler) userExists(name string) bool { return h.auth.Users.Get(name) != nil }

@@ -279,7 +279,7 @@ func (c *conn) handshake() (ConnInfo, error) {
 		Kill: func() { c.end(ErrKilled) }, Push: c.out.push, Collect: c.out.collect, Flush: func() error { return c.out.send(false) },
 		Wake: c.wake, Suspend: c.suspend, Gone: c.gone, Reset: c.reset, Reserved: c.reserved, CountBytes: c.bytes.set, DetectLoss: c.detectLoss,
 		Truncated: c.truncated, MoreInput: c.moreInput, OnInput: c.notifyOfInput, OutputLimit: c.srv.OutputBufferBytes,
-		Inline: func() bool { return c.scanner.sawInline },
+		Inline: func() bool { return c.scanner.sawInline }, Bytes: c.bytes.read,
 	}
 	secure, ok := c.nc.(*tls.Conn)
 	if !ok {

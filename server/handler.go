@@ -56,6 +56,8 @@ type ConnInfo struct {
 	// CountBytes makes the server add the bytes that it receives and sends from now on to two counters,
 	// which may be nil.
 	CountBytes func(in, out *atomic.Int64)
+	// Bytes returns how much the connection has received and sent. Any goroutine may call it.
+	Bytes func() (in, out int64)
 
 	// Memory is the connection's account. The server charges commands to it, and releases their
 	// memory and that of their replies after each batch.

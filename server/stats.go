@@ -33,18 +33,26 @@ type counters struct {
 	lastRejection atomic.Pointer[time.Time] // because of MaxClients
 }
 
-// byteCounters are the counters of ConnInfo.CountBytes.
-type byteCounters struct{ in, out atomic.Pointer[atomic.Int64] }
+// byteCounters count the traffic of a connection.
+type byteCounters struct{ in, out byteCounter }
 
-func (b *byteCounters) set(in, out *atomic.Int64) {
-	b.in.Store(in)
-	b.out.Store(out)
+type byteCounter struct {
+	own     atomic.Int64
+	session atomic.Pointer[atomic.Int64] // see ConnInfo.CountBytes
 }
 
+func (b *byteCounters) set(in, out *atomic.Int64) {
+	b.in.session.Store(in)
+	b.out.session.Store(out)
+}
+
+func (b *byteCounters) read() (in, out int64) { return b.in.own.Load(), b.out.own.Load() }
+
 // countBytes adds n to a counter of the server and to that of a session, if it has one.
-func countBytes(total *atomic.Int64, session *atomic.Pointer[atomic.Int64], n int) {
+func countBytes(total *atomic.Int64, conn *byteCounter, n int) {
 	total.Add(int64(n))
-	if counter := session.Load(); counter != nil {
+	conn.own.Add(int64(n))
+	if counter := conn.session.Load(); counter != nil {
 		counter.Add(int64(n))
 	}
 }

@@ -242,6 +242,9 @@ func parseClusterStatus(p *command.Parser) command.Request {
 	return command.Request{Run: func(ctx context.Context, c *command.Call) error {
 		report := c.Health.Report(ctx, traffic)
 		report.ShowContendedKeys(c.Host.User().MayRead)
+		if c.Host.MayRun("client|list") {
+			report.ShowClients()
+		}
 		encoded, err := json.Marshal(report)
 		return c.ReplyUnless(encoded, err)
 	}}

@@ -44,6 +44,8 @@ type Env struct {
 	WatchCount atomic.Int64
 	// SequenceSkip is the number of values that a new sequence skips. It is 0 except after a restore.
 	SequenceSkip atomic.Uint64
+	// AuditsKeys is set while the setting audit-prefixes is not empty.
+	AuditsKeys atomic.Bool
 }
 
 // Client is a connection as its commands see it. Only the connection's goroutine uses it.
@@ -72,6 +74,8 @@ type Host interface {
 	Reauthorize() error
 	// Authorize returns an error if the user may not run a command line.
 	Authorize(row *Row, args [][]byte) error
+	// MayRun reports whether the user may run the command with a full name, whatever its arguments.
+	MayRun(name string) bool
 	// Queuing reports whether the session is inside MULTI.
 	Queuing() bool
 	// ReadsPast reports whether the session is inside BEGIN READONLY ASOF.
@@ -86,6 +90,8 @@ type Host interface {
 	// Atomic runs operations as one transaction. If c.Ships is set, they are the current command, and another
 	// node may run that instead, as for Transact.
 	Atomic(ctx context.Context, c *Call, ops []op.Op) ([]op.Result, error)
+	// NoteChanges audits the keys that operations have changed. row is their command, or nil for the current one.
+	NoteChanges(row *Row, ops []op.Op, out []op.Outcome, inTxn bool)
 	// Background returns a call for the current command that any goroutine can use while the command
 	// is blocked.
 	Background() *Call
@@ -145,6 +151,8 @@ type Conn struct {
 	DetectLoss func(outage time.Duration)
 	// CountBytes, if not nil, sets the counters for the connection's traffic. They may be nil.
 	CountBytes func(in, out *atomic.Int64)
+	// Bytes, if not nil, returns how much the connection has received and sent. Any goroutine may call it.
+	Bytes func() (in, out int64)
 	// Reserved is nil unless the connection exceeds clients-max.
 	Reserved Reserved
 	// TLS is set if the connection uses TLS.

@@ -62,7 +62,7 @@ func (c *Call) do(ctx context.Context, ops []op.Op) (out []op.Outcome) {
 		}
 		out = addAbsent(ops, out)
 	}
-	c.Written.Note(ops, out)
+	c.NoteChanges(ops, out)
 	return out
 }
 

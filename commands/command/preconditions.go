@@ -105,11 +105,11 @@ func (c *Call) runConditional(ctx context.Context, ops []op.Op) (at op.Op, res o
 	results, done, err := c.Lessor.Write(ctx, ops)
 	last := len(ops) - 1
 	if err != nil {
-		c.Written.Note(ops[last:], []op.Outcome{{Err: err}})
+		c.NoteChanges(ops[last:], []op.Outcome{{Err: err}})
 		return nil, op.Result{}, err
 	}
 	if done {
-		c.Written.Note(ops[last:], []op.Outcome{{Result: results[last]}})
+		c.NoteChanges(ops[last:], []op.Outcome{{Result: results[last]}})
 		return ops[last], results[last], nil
 	}
 	for i := range results {

@@ -114,7 +114,7 @@ func (r *Request) ReadOnly() bool {
 
 // Write writes the reply of a batchable request from the outcomes of its operations.
 func (r *Request) Write(ctx context.Context, c *Call, outcomes []op.Outcome, now op.Timestamp) {
-	c.Written.Note(r.Ops, outcomes)
+	c.noteChanges(r.Row, r.Ops, outcomes)
 	switch {
 	case r.Err != "":
 		c.W.Error(r.Err)
@@ -177,6 +177,8 @@ type Call struct {
 	W     *resp.Writer
 	Doer  Doer // the Backend, a snapshot, or the surrounding transaction
 	InTxn bool
+	// Row is the command of a script, a MULTI or a shipment that the call performs, or else nil.
+	Row *Row
 	// Ships is set while Perform runs a command, which can then write the reply of another node.
 	Ships bool
 	// ReplyUnused is set if a script ignores any reply but an error.
@@ -414,7 +416,7 @@ func (c *Call) atomically(ctx context.Context, r *Request) (out []op.Outcome, er
 		return nil, err
 	}
 	out = Outcomes(results)
-	c.Written.Note(r.Ops, out)
+	c.NoteChanges(r.Ops, out)
 	return out, c.Limits.FirstError(r.Ops, out)
 }
 

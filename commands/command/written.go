@@ -61,3 +61,13 @@ func (w *Written) Take() (keys []string, all bool) {
 	slices.Sort(keys)
 	return slices.Compact(keys), all
 }
+
+// NoteChanges tells client-side caching and the audit log which keys ops may have changed.
+func (c *Call) NoteChanges(ops []op.Op, out []op.Outcome) { c.noteChanges(c.Row, ops, out) }
+
+func (c *Call) noteChanges(row *Row, ops []op.Op, out []op.Outcome) {
+	c.Written.Note(ops, out)
+	if c.AuditsKeys.Load() {
+		c.Host.NoteChanges(row, ops, out, c.InTxn)
+	}
+}

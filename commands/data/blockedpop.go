@@ -103,6 +103,7 @@ func (p *blockedPop) tryLast(keys [][]byte) wait.TryResult {
 		case !out.Done || out.Sub[last].Status != op.OK:
 			return wait.Reserved, nil
 		}
+		c.NoteChanges(multi.Ops[last:], command.Outcomes(out.Sub[last:]))
 		p.got.key = keys[last]
 		p.got.elements, err = elementsOf(&out.Sub[last])
 		if len(p.got.elements) == 0 {

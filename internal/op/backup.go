@@ -7,12 +7,14 @@ const (
 	KindImport Kind = 81
 
 	KindExportVersions Kind = 180
+	KindUsage          Kind = 181
 )
 
 func init() {
 	register[Export](Info{Flags: FanOut | Unsampled})
 	register[Import](Info{})
 	register[ExportVersions](Info{Flags: FanOut | Unsampled})
+	register[Usage](Info{Flags: Standalone | FanOut | Unsampled, MinVersion: V11})
 }
 
 // Export returns the rows of one name space in a range, as of the timestamp of the read. With
@@ -46,6 +48,24 @@ type ExportVersions struct {
 
 func (*ExportVersions) Kind() Kind  { return KindExportVersions }
 func (o *ExportVersions) size() int { return headBytes + o.Export.size() }
+
+// Usage measures the stored rows of the keys with a prefix, or of their pages. Of Export, it uses Space, From and To.
+//
+// Result: Items has two elements for each key, whose Rev is a number of bytes. The first counts the live rows, and the second,
+// which is Deleted, all others. Next is as for Export, and Value is the Suffix with which to resume.
+type Usage struct {
+	Export
+	Prefix []byte
+	// Old selects the replaced versions instead of the current ones.
+	Old bool
+	// Suffix follows the name of From in the storage key of the first row.
+	Suffix []byte
+	// Now decides which keys have expired.
+	Now Timestamp
+}
+
+func (*Usage) Kind() Kind  { return KindUsage }
+func (o *Usage) size() int { return headBytes + o.Export.size() + len(o.Prefix) + len(o.Suffix) }
 
 // Import writes a row from a backup. The key's revisions continue from the row's. Result: Done.
 type Import struct {

@@ -163,11 +163,16 @@ func bestCandidate(ctx context.Context, o client.Options, timeout time.Duration)
 	return best
 }
 
+// greeting returns the HELLO that names a connection, and asks for the server's state.
+func greeting(o client.Options) []string {
+	return []string{"HELLO", "2", "SETNAME", o.ConnectionName(), "REPLYTIME"}
+}
+
 // offerCandidate sends a candidate to out, or closes its client if ctx ends first.
 func offerCandidate(ctx context.Context, o client.Options, out chan<- candidate) {
 	c := candidate{client: client.New(o)}
 	began := time.Now()
-	replies, err := c.client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
+	replies, err := c.client.Pipeline(ctx, greeting(o))
 	c.took = time.Since(began)
 	switch {
 	case client.Unchanged(err), client.Uncertain(err):

@@ -100,6 +100,7 @@ func (c *invocation) optionOr(flag, fromURL string) string {
 // variables. Without an address, the client connects to the server that shares its environment.
 func (c *invocation) baseOptions() (o client.Options, err error) {
 	o.LibraryName = libraryName
+	o.Program = strings.ReplaceAll(c.Command.HelpName, " ", "-")
 	if err := c.checkOverriddenURL(); err != nil {
 		return o, err
 	}

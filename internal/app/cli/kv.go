@@ -41,7 +41,7 @@ func kvCommand() *cli.Command {
 			&cli.BoolFlag{Name: "if-there", Usage: "only if the key exists"},
 			&cli.DurationFlag{Name: "ttl", Usage: "expire the key after this duration", DefaultText: "never"},
 			&cli.BoolFlag{Name: "keep-ttl", Usage: "keep the key's current expiry"}),
-		del, kvListCommand(), kvHistoryCommand(), kvWatchCommand(), kvExportCommand(), kvImportCommand(ifHeld))
+		del, kvListCommand(), kvUsageCommand(), kvHistoryCommand(), kvWatchCommand(), kvExportCommand(), kvImportCommand(ifHeld))
 }
 
 func kvGet(c *session) error {

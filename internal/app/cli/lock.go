@@ -94,7 +94,7 @@ func lock(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	o.Quiet = c.Bool("quiet")
+	o.Quiet, o.Client.Label = c.Bool("quiet"), r.Label
 	outer, _ := lockrun.Surrounding(c.getenv, o.Client.DB) // Invalid variables do not come from a kahuna lock.
 	err = withAllowedTTL(c, o, func(o lockrun.Options) error { return lockrun.Lock(c.ctx, o, r, outer) })
 	held, isHeld := errors.AsType[*client.HeldError](err)

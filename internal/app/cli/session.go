@@ -131,7 +131,7 @@ func (c *session) greet(ctx context.Context) error {
 		c.greeted = false
 		return nil
 	}
-	replies, err := c.Client.Pipeline(ctx, []string{"HELLO", "2", "REPLYTIME"})
+	replies, err := c.Client.Pipeline(ctx, greeting(c.Options))
 	switch {
 	case client.Uncertain(err):
 		return &client.UnreachableError{Err: err}

@@ -39,6 +39,7 @@ func formatStatus(r *health.Report) string {
 	writeNodeTable(&b, r.Nodes)
 	b.WriteString("\n")
 	writeUserTable(&b, r.Users)
+	writeClientTable(&b, r.Clients)
 	var problems []string
 	for _, p := range r.NeedAttention() {
 		problems = append(problems, p.Name()+" "+p.Problem)
@@ -87,6 +88,20 @@ func writeUserTable(b *strings.Builder, users []health.User) {
 	for _, u := range users {
 		fmt.Fprintf(table, "%s\t%d\t%.0f\t%s\t%s\t%.2f\t%.2f cores\n", text.Escape(u.Name), u.Connections, u.Commands,
 			humanize.IBytes(uint64(u.BytesIn)), humanize.IBytes(uint64(u.BytesOut)), u.CommandTime, u.LongWork)
+	}
+	table.Flush() // A Builder does not fail.
+	b.WriteString("\n")
+}
+
+func writeClientTable(b *strings.Builder, clients []health.Client) {
+	if len(clients) == 0 {
+		return
+	}
+	table := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "CLIENT (LAST MINUTE)\tCOMMANDS/S\tRECEIVED/S\tSENT/S\tIN PROGRESS")
+	for _, c := range clients {
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%.2f\n", text.Escape(c.Name), c.Commands,
+			humanize.IBytes(uint64(c.BytesIn)), humanize.IBytes(uint64(c.BytesOut)), c.CommandTime)
 	}
 	table.Flush() // A Builder does not fail.
 	b.WriteString("\n")

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"time"
 
 	"kahuna/commands"
@@ -10,6 +11,7 @@ import (
 	"kahuna/internal/base/clock"
 	"kahuna/internal/base/fs/reread"
 	"kahuna/internal/cluster/status/health"
+	"kahuna/internal/redis/stats"
 )
 
 // hangingAfter is how long the reading of a file takes before the status warns of it.
@@ -77,8 +79,9 @@ func (k *kahunaNode) healthDeps(h *commands.Handler) health.Deps {
 			}
 			return top
 		},
-		Users:  func() []health.UserTotals { return userTotals(h) },
-		Backup: k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret, Callers: callers,
+		Users:   func() []health.UserTotals { return userTotals(h) },
+		Clients: func() []health.Client { return recentClients(h) },
+		Backup:  k.backupHealth, Foreign: n.Membership().Foreign, Settings: k.findings, CheckSecret: k.network.CheckSecret, Callers: callers,
 		Certificates: k.certificateProblems,
 	}
 }
@@ -90,6 +93,23 @@ func userTotals(h *commands.Handler) (all []health.UserTotals) {
 			BytesIn: float64(u.BytesIn), BytesOut: float64(u.BytesOut),
 			CommandTime: u.CommandTime.Seconds(), LongWork: u.LongWork.Seconds(), LongWorkWait: u.LongWorkWait.Seconds(),
 		})
+	}
+	return all
+}
+
+// sampleClients keeps the table of clients current until ctx is done.
+func sampleClients(ctx context.Context, h *commands.Handler) {
+	for more := true; more; more = clock.Pause(ctx, stats.ClientInterval) {
+		h.RecentClients()
+	}
+}
+
+func recentClients(h *commands.Handler) (all []health.Client) {
+	byName, period := h.RecentClients()
+	seconds := max(period, time.Second).Seconds()
+	for name, u := range byName {
+		all = append(all, health.Client{Name: name, Commands: float64(u.Commands) / seconds, BytesIn: float64(u.BytesIn) / seconds,
+			BytesOut: float64(u.BytesOut) / seconds, CommandTime: u.CommandTime.Seconds() / seconds})
 	}
 	return all
 }

@@ -129,6 +129,7 @@ func (k *kahunaNode) startServices(ports *ports, plan backup.Plan, level *logLev
 	k.startFailover(ports, handlers.sentinel)
 	k.health.Start(k.healthDeps(handler))
 	k.background(k.health.Run)
+	k.background(func(ctx context.Context) { sampleClients(ctx, handler) })
 	k.coord.Serve(handler.Execute)
 }
 

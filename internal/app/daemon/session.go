@@ -54,7 +54,7 @@ func (s sessions) Open(info server.ConnInfo) server.Session {
 		Kill: info.Kill, Wake: info.Wake, Flush: info.Flush, Push: info.Push, Collect: info.Collect, Suspend: info.Suspend, Gone: info.Gone,
 		Reset: info.Reset, CountBytes: info.CountBytes, DetectLoss: info.DetectLoss,
 		Truncated: info.Truncated, MoreInput: info.MoreInput, OnInput: info.OnInput, OutputLimit: info.OutputLimit, TLS: info.TLS != nil,
-		Inline: info.Inline,
+		Inline: info.Inline, Bytes: info.Bytes,
 	}
 	if info.Reserved != nil {
 		conn.Reserved = info.Reserved

@@ -90,6 +90,7 @@ func (k *kahunaNode) sharedSettings(h *commands.Handler) []settings.Setting {
 	all := []settings.Setting{
 		{Name: settings.Password, Local: true, Storage: k.defaultUserStorage(h.Auth())},
 		{Name: eventsSetting, Apply: h.SetEvents},
+		{Name: commands.AuditPrefixesSetting, Local: true, Apply: h.SetAuditPrefixes},
 		{Name: retentionSetting, Default: milliseconds(gc.DefaultConfig().Retention), Storage: retentionStorage(history),
 			Apply: func(value string) { history.SetDefaultRetention(parseMilliseconds(value)) }},
 		{Name: replicationSetting, Default: strconv.Itoa(k.cfg.Replication), Local: true, Storage: k.replicationStorage()},

@@ -115,7 +115,9 @@ func TestOnlyAnEndlessWaitOutlastsAnOutage(t *testing.T) {
 					return nil, syscall.ECONNREFUSED
 				}
 				ours, theirs := net.Pipe()
-				servers.Go(func() { serveWithDelays(theirs, map[string]time.Duration{"PING": 0, "SETINFO": 0, "HELLO": 0, "LOCK": 0}) })
+				servers.Go(func() {
+					serveWithDelays(theirs, map[string]time.Duration{"PING": 0, "SETINFO": 0, "HELLO": 0, "LOCK": 0})
+				})
 				return ours, nil
 			}})
 			defer pool.Close()

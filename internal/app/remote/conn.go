@@ -60,7 +60,7 @@ func (c *Conn) TryRESP3(ctx context.Context, timeout time.Duration, p client.Pol
 	ready := c.ready
 	err := c.Try(ctx, timeout, p, func(ctx context.Context) error {
 		if !ready {
-			if _, err := c.Client.Do(ctx, "HELLO", "3"); err != nil {
+			if _, err := c.Client.Do(ctx, "HELLO", "3", "SETNAME", c.Options.ConnectionName()); err != nil {
 				return err
 			}
 		}

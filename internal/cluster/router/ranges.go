@@ -31,6 +31,12 @@ func (r *Router) runRange(ctx context.Context, at op.Timestamp, o op.Op, how mod
 		return r.export(ctx, at, o, how, func(part op.Export) op.Op { return &part })
 	case *op.ExportVersions:
 		return r.export(ctx, at, &o.Export, how, func(part op.Export) op.Op { return &op.ExportVersions{Export: part, Below: o.Below} })
+	case *op.Usage:
+		return r.export(ctx, at, &o.Export, how, func(part op.Export) op.Op {
+			usage := *o
+			usage.Export = part
+			return &usage
+		})
 	default:
 		return r.beginFlush(ctx, o.(*op.BeginFlush), how)
 	}

@@ -1,5 +1,5 @@
-// Package audit writes the audit log: who ran a privileged command or failed to log in, from where,
-// and with which outcome.
+// Package audit writes the audit log: who ran a privileged command, changed an audited key or failed to
+// log in, from where, and with which outcome.
 package audit
 
 import (
@@ -20,8 +20,10 @@ import (
 type Event struct {
 	User     string
 	Client   string // host and port
+	Name     string // of the connection, or ""
 	Database int
 	Command  string // see Line
+	Key      string // the key that the command has changed, or ""
 	Outcome  string // "ok", "rolled back" or the prefix of the error reply
 	// Omitted counts further calls of the same command in the same transaction that have no entry.
 	Omitted int
@@ -55,6 +57,12 @@ func (l *Log) Record(e Event) {
 		return
 	}
 	entry := l.out.Info().Str("user", shorten(text.Escape(e.User))).Str("client", e.Client).Str("command", e.Command).Str("outcome", e.Outcome)
+	if e.Name != "" {
+		entry.Str("name", shorten(e.Name))
+	}
+	if e.Key != "" {
+		entry.Str("key", text.Escape(e.Key))
+	}
 	if e.Database != 0 {
 		entry.Int("db", e.Database)
 	}

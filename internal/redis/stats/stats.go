@@ -11,6 +11,7 @@ type Stats struct {
 	SlowLog  SlowLog
 	Monitors Monitors
 	Users    Users
+	Clients  Clients
 	// Hits and Misses count the keys that read commands have and have not found.
 	Hits, Misses atomic.Int64
 	// Expired counts the expired keys that were deleted or replaced in the partitions led here.

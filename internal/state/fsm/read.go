@@ -53,6 +53,9 @@ func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op
 	if c, ok := o.(*op.Changes); ok {
 		return changes(r, at, safe, c)
 	}
+	if u, ok := o.(*op.Usage); ok {
+		return mvcc.Usage(r, u)
+	}
 	res, err := readRecords(r, at, rules, o)
 	if oversized(rules, o, &res, err) {
 		return op.Result{Status: op.Oversized}, nil

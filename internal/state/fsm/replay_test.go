@@ -192,7 +192,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 // unloggedKinds are the reads that only a leader or a storage snapshot serves. Other reads enter the
 // log when they follow a write in a request batch.
 var unloggedKinds = []op.Kind{
-	op.KindChanges, op.KindExport, op.KindExportVersions, op.KindLockHistory, op.KindLockQueue,
+	op.KindChanges, op.KindExport, op.KindExportVersions, op.KindUsage, op.KindLockHistory, op.KindLockQueue,
 	op.KindKeyLatch, op.KindPessimisticLock, op.KindWriterTurn,
 }
 

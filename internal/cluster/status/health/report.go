@@ -89,6 +89,10 @@ type Report struct {
 	// Users are the busiest users of the last seconds on the nodes that have responded, busiest first.
 	Users []User `json:"users,omitempty"`
 
+	// Clients are the busiest clients of the last minute on those nodes, busiest first; see ShowClients.
+	Clients []Client `json:"clients,omitempty"`
+
+	clients    []Client          // as each node has reported them
 	contention map[string]uint64 // by stored name
 }
 

@@ -46,6 +46,8 @@ type Deps struct {
 	SentinelMaster func() string
 	// Users returns the totals of the users that have used the node.
 	Users func() []UserTotals
+	// Clients returns the clients that have used the node in the last minute. It may be nil.
+	Clients func() []Client
 	// Foreign returns the addresses at which this node has found nodes of other clusters.
 	Foreign func() []string
 	// Callers returns the advertised addresses of the nodes that have sent a request since its previous call, by their
@@ -89,6 +91,7 @@ type summary struct {
 	Commits     Commits          `json:",omitzero"`
 	Contention  []Contention     `json:",omitempty"`
 	Users       []User           `json:",omitempty"`
+	Clients     []Client         `json:",omitempty"`
 	Stop        stopState        `json:",omitempty"`
 	BrokenLinks []rpc.BrokenLink `json:",omitempty"`
 	// SecretRefusedBy has the IDs of the peers that have refused the node's cluster secret.
@@ -113,6 +116,9 @@ func (s *Service) Start(deps Deps) {
 	defer s.mu.Unlock()
 	if deps.Certificates == nil {
 		deps.Certificates = func() []UnusableCertificate { return nil }
+	}
+	if deps.Clients == nil {
+		deps.Clients = func() []Client { return nil }
 	}
 	s.deps = &deps
 	s.users.add(deps.Users, deps.Clock.Mono())
@@ -163,6 +169,7 @@ func (s *Service) summary(req summaryRequest) (own summary) {
 		own.Resources, own.Foreign = s.ownResources(), deps.Foreign()
 		own.Problems, own.Bottlenecks = deps.Problems(), deps.Bottlenecks()
 		own.Certificates = deps.Certificates()
+		own.Clients = busiestClients(deps.Clients(), clientsSent)
 		own.Contention = deps.Contention(contendedKeysSent)
 	}
 	return own
@@ -274,6 +281,7 @@ func (s *Service) Report(ctx context.Context, traffic bool) *Report {
 	r := s.report(s.view(func(node string) bool { return !slices.Contains(silent, node) }), found)
 	for _, node := range summaries {
 		r.addTransactions(node)
+		r.clients = append(r.clients, node.Clients...)
 		r.addUnreachableCallers(node.UnreachableCallers, s.deps.NodeID)
 	}
 	r.Users = sumUsers(summaries)
