@@ -39,7 +39,7 @@ final class Connection {
     /** The reply to HELLO, with the cluster's ID and the node's estimate for a reply. */
     final Reply hello;
     /** When the last reply arrived. */
-    Moment replied;
+    volatile Moment replied;
     private final Socket tcp = SocketChannel.open().socket();
     private final RedisInputStream in;
     private final RedisOutputStream out;
@@ -57,6 +57,7 @@ final class Connection {
             List<?> login = settings.password() == null ? List.of() : List.of("AUTH", settings.user(), settings.password().get());
             hello = exchange(timeout, "HELLO", 2, login, "SETNAME", settings.connectionName(), "REPLYTIME");
             if (settings.database() != 0) exchange(timeout, "SELECT", settings.database());
+            ping(timeout); // A node without room for the connection still answers HELLO.
         } catch (IOException | RuntimeException e) { // That includes a failure of the function for the password or the certificates.
             close();
             if (e instanceof ServerException refusal) throw refusal;
@@ -72,7 +73,15 @@ final class Connection {
         return socket;
     }
 
-    Reply exchange(Duration timeout, Object... command) throws IOException {
+    void ping(Duration timeout) throws IOException {
+        try {
+            exchange(timeout, "PING");
+        } catch (ServerException e) {
+            if (e.isTemporary()) throw e; // Any other refusal, such as NOPERM, shows that the node is alive.
+        }
+    }
+
+    private Reply exchange(Duration timeout, Object... command) throws IOException {
         send(command);
         return read(timeout);
     }

@@ -23,8 +23,8 @@ final class Lease {
     final Duration ttl;
     /** It is completed with the reason when the renewals stop. The server keeps the lease until it is revoked or expires. */
     final CompletableFuture<String> ended = new CompletableFuture<>();
+    final Pool pool;
     private final Duration validity;
-    private final Pool pool;
     /** When the last successful renewal, or the grant, was sent. Guarded by this. */
     private Moment renewed;
     private volatile String lastFailure = "";

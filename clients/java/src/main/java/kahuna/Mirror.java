@@ -176,7 +176,7 @@ public final class Mirror implements AutoCloseable {
     private void changed() {
         try {
             onChange.accept(this);
-        } catch (RuntimeException | AssertionError e) {
+        } catch (Throwable e) { // Other languages on the JVM can throw checked exceptions here.
             Session.LOG.log(System.Logger.Level.ERROR, "the callback of the mirror of " + prefix + " failed", e);
         }
     }

@@ -26,14 +26,16 @@ final class Request {
     private static final Duration REPLY_TIME_MAX = Duration.ofSeconds(30);
     private static final Duration PAUSE_MAX = Duration.ofSeconds(1);
 
-    private final Pool pool;
     private final Runnable guard;
+    private Pool pool;
     private Duration pause = Duration.ofMillis(10);
     /** The time for which the command may block on the server. */
     Duration block = Duration.ZERO;
     /** The time for a reply. If it is null, a reply gets block and the time that the node estimates. */
     Duration limit;
     Duration timeout = TIMEOUT;
+    /** If it is not null, the request continues with this pool when a node refuses a new connection for lack of room. */
+    Pool fallback;
     /** Whether an attempt that failed may have taken effect, or may still do so. */
     boolean inDoubt;
     /** When the last attempt was sent. */
@@ -80,7 +82,7 @@ final class Request {
         boolean sending = false;
         try {
             connection = pool.take(limit == null ? CONNECT_TIMEOUT : Moment.min(limit, CONNECT_TIMEOUT));
-            if (limit == null && connection.replied.isOlderThan(IDLE_TRUSTED)) ping(connection);
+            if (limit == null && connection.replied.isOlderThan(IDLE_TRUSTED)) connection.ping(CONNECT_TIMEOUT);
             guard.run(); // The close of the pool may have missed this connection.
             sent = Moment.now();
             cluster = connection.hello.field("cluster-id").text();
@@ -95,6 +97,7 @@ final class Request {
             inDoubt |= uncertain;
             reusable = !uncertain && !e.isTemporary();
             if (reusable) throw e;
+            if (connection == null && fallback != null) pool = fallback;
             throw new IOException(e.getMessage(), e);
         } catch (IOException | JedisConnectionException e) {
             inDoubt |= sending;
@@ -109,14 +112,6 @@ final class Request {
     void pause(Duration longest) throws InterruptedException {
         pause = Moment.min(pause.multipliedBy(2), Moment.min(longest, PAUSE_MAX));
         Thread.sleep(ThreadLocalRandom.current().nextLong(pause.toMillis() / 2, pause.toMillis()));
-    }
-
-    private static void ping(Connection connection) throws IOException {
-        try {
-            connection.exchange(CONNECT_TIMEOUT, "PING");
-        } catch (ServerException e) {
-            if (e.isTemporary()) throw e; // Any other refusal, such as NOPERM, shows that the node is alive.
-        }
     }
 
     /** Waits as long as the node says that a reply can take. That tells a slow cluster from a silent node or connection. */

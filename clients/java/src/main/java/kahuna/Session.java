@@ -185,6 +185,13 @@ public final class Session implements AutoCloseable {
         if (!closedWhileValid) upkeep.close();
     }
 
+    /** Waiters can take all connections that a node allows. A check then releases their lock on the connection of the renewals. */
+    private Request checkRequest() {
+        Request request = upkeepRequest();
+        request.fallback = lease.pool;
+        return request;
+    }
+
     private void keepChecking() {
         Duration interval = Moment.min(lease.ttl.dividedBy(3), CHECK_INTERVAL_MAX);
         try {
@@ -210,13 +217,13 @@ public final class Session implements AutoCloseable {
     private void check() {
         List<Hold> granted = holds.values().stream().filter(hold -> hold.token() != 0).toList();
         var repairKeys = keys.prepareRepair();
-        List<Reply> names = Reply.allPages(after -> upkeepRequest().send(HARMLESS, "LEASE", "NAMES", id(), after));
+        List<Reply> names = Reply.allPages(after -> checkRequest().send(HARMLESS, "LEASE", "NAMES", id(), after));
         var owners = names.stream().map(name -> name.field("owner").text()).collect(toSet());
         granted.stream().filter(hold -> !owners.contains(hold.owner)).forEach(Hold::verify); // The listing omits unreadable names.
         for (Reply name : names) {
             String owner = name.field("owner").text();
             boolean abandoned = owner != null && owner.startsWith(ownerPrefix) && !holds.containsKey(owner);
-            if (abandoned) upkeepRequest().send(HARMLESS, "UNLOCK", name.field("name").raw(), owner, "LEASE", id(), "HOLDER", 0);
+            if (abandoned) checkRequest().send(HARMLESS, "UNLOCK", name.field("name").raw(), owner, "LEASE", id(), "HOLDER", 0);
         }
         repairKeys.accept(names.stream().filter(name -> name.field("owner").isNil()).map(name -> name.field("name").text()).collect(toSet()));
     }

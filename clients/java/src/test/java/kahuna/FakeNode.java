@@ -34,6 +34,7 @@ final class FakeNode implements AutoCloseable {
     final Set<Socket> connections = ConcurrentHashMap.newKeySet();
     private final Map<String, Function<String, Object>> script = new ConcurrentHashMap<>();
     private final ServerSocket listener = new ServerSocket(0, 1000, InetAddress.getLoopbackAddress());
+    private volatile boolean full;
 
     FakeNode() throws IOException {
         on("", 1L);
@@ -67,6 +68,11 @@ final class FakeNode implements AutoCloseable {
             on(prefix, usual);
             return reply;
         });
+    }
+
+    /** Makes new connections get an error for every command but HELLO, as from a node at a user's limit. */
+    void refusesNewConnections() {
+        full = true;
     }
 
     List<String> received(String prefix) {
@@ -104,11 +110,13 @@ final class FakeNode implements AutoCloseable {
     }
 
     private void serve(Socket socket) {
+        boolean refused = full;
         try (socket) {
             var in = new RedisInputStream(socket.getInputStream());
             while (true) {
                 String command = new Reply(Protocol.read(in, null)).parts().stream().map(Reply::text).collect(Collectors.joining(" "));
                 Object reply = script.get(script.keySet().stream().filter(command::startsWith).max(String::compareTo).orElseThrow()).apply(command);
+                if (refused && !command.startsWith("HELLO")) reply = "-ERR max number of clients reached";
                 commands.add(command);
                 if (reply == Failure.DISCONNECT) return;
                 if (reply != Failure.SILENCE) socket.getOutputStream().write(encode(reply).getBytes(UTF_8));

@@ -102,13 +102,11 @@ class RulesTest {
 
     @Test
     void aBurstOfVirtualThreadsSharesConnections() {
-        node.on("HELLO", _ -> {
-            until(() -> node.connections.size() > 1);
-            return List.of();
-        });
+        var sum = new java.util.concurrent.atomic.AtomicLong();
         try (var threads = Executors.newVirtualThreadPerTaskExecutor()) {
-            for (int i = 0; i < 2000; i++) threads.submit(() -> kahuna.next("s"));
+            for (int i = 0; i < 2000; i++) threads.submit(() -> sum.addAndGet(kahuna.next("s")));
         }
+        assertEquals(2000, sum.get());
         assertTrue(node.received("HELLO").size() < 1000, "every thread has opened a connection");
         until(() -> node.connections.size() == 1);
     }
@@ -177,6 +175,21 @@ class RulesTest {
         abandoned.close();
         until(() -> node.received("UNLOCK").size() > 1);
         assertEquals(node.received("UNLOCK"), node.received("UNLOCK a " + abandoned.owner));
+    }
+
+    @Test
+    void aNodeWithoutRoomNeitherGetsACommandNorKeepsAReleasedLock() throws Exception {
+        try (Kahuna client = Kahuna.connect(node.address())) {
+            Session session = client.session(HOUR);
+            Hold hold = session.lock("a");
+            node.await("LEASE NAMES");
+            node.refusesNewConnections();
+            node.on("LEASE NAMES", List.of(NIL, List.of(lockOf(hold.owner))));
+            node.once("UNLOCK", DISCONNECT);
+            hold.close();
+            node.await("UNLOCK a " + hold.owner + " LEASE");
+            assertTrue(node.received("UNLOCK a " + hold.owner + " TOKEN").size() <= 1, "a refused connection was used");
+        }
     }
 
     @Test
@@ -257,7 +270,10 @@ class RulesTest {
         second.on("KCHANGES p SINCE 3", List.of(4L, List.of(List.of(4L, "mixed", 1L, "1"))));
         second.on("KPREFIX", List.of(NIL, List.of(List.of("c", "2", 1L), List.of("hash", List.of("f", "v"), 1L))));
         var states = new CopyOnWriteArrayList<String>();
-        kahuna.mirror("p", mirror -> states.add(mirror.entries().toString()));
+        kahuna.mirror("p", mirror -> {
+            states.add(mirror.entries().toString());
+            if (states.size() == 2) throw new ExceptionInInitializerError("this error of the test must not stop the mirror");
+        });
         until(() -> states.contains("{c=2}"));
         assertEquals(List.of("{}", "{a=1, b=1}", "{b=1}", "{c=2}"), states);
     }
