@@ -91,6 +91,29 @@ func TestReadsAndTheSafePoint(t *testing.T) {
 	}
 }
 
+func TestHistoryDatesARevisionByItsWrite(t *testing.T) {
+	for _, version := range []op.ClusterVersion{op.V10, op.V11} {
+		r, key := replicaAt(t, version), []byte("k")
+		var want []op.Timestamp
+		for _, value := range []string{"first", "second"} {
+			r.one(set("k", value))
+			dated := r.read(&op.GetRaw{Key: key}).TS
+			for range 2 {
+				r.one(&op.Expire{Key: key, Expiry: op.Expiry{Mode: op.ExpiryIn, Milli: 1 << 30}})
+			}
+			if version < op.V11 {
+				dated = r.read(&op.GetRaw{Key: key}).TS
+			}
+			want = append([]op.Timestamp{dated}, want...)
+		}
+		for i, o := range []op.Op{&op.History{Key: key, Limit: 1}, &op.HistoryBefore{Key: key, Limit: 1, Before: 2}} {
+			if items := r.read(o).Items; len(items) != 1 || items[0].TS != want[i] {
+				t.Errorf("at version %d, %T returns %+v, want the timestamp %d", version.Number(), o, items, want[i])
+			}
+		}
+	}
+}
+
 // The safe point never decreases and never reaches the entry's own timestamp.
 func TestSafePointRises(t *testing.T) {
 	r := newReplica(t, op.Position{}, op.Position{})

@@ -50,8 +50,13 @@ func Read(r mvcc.Reader, at op.Timestamp, o op.Op) (op.Result, error) {
 
 // read is Read for a given safe point, under the rules of a given version.
 func read(r mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o op.Op) (op.Result, error) {
-	if c, ok := o.(*op.Changes); ok {
-		return changes(r, at, safe, c)
+	switch o := o.(type) {
+	case *op.Changes:
+		return changes(r, at, safe, o)
+	case *op.History:
+		return history(r, at, safe, rules, o, math.MaxUint64)
+	case *op.HistoryBefore:
+		return history(r, at, safe, rules, &o.History, max(o.Before, 1)-1)
 	}
 	if u, ok := o.(*op.Usage); ok {
 		return mvcc.Usage(r, u)
@@ -91,10 +96,6 @@ func readRecords(r mvcc.Reader, at op.Timestamp, rules op.ClusterVersion, o op.O
 		omitStrings(v, o.Values, o.StringBytesMax)
 	case *op.StringLength:
 		omitStrings(v, false, 0)
-	case *op.History:
-		return history(v, o, math.MaxUint64)
-	case *op.HistoryBefore:
-		return history(v, &o.History, max(o.Before, 1)-1)
 	case *op.Version:
 		return version(v, o)
 	case *op.LockHistory:
@@ -201,15 +202,20 @@ func lookRevision(v *mvcc.At, o *op.GetRaw) (res op.Result, err error) {
 	return res, err
 }
 
-// history lists the revisions up to from, newest first. If a revision has several versions, which
-// differ in their expiry time, it lists the newest. The status is TooLarge if the values exceed
-// ResultBytesMax.
-func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) {
+// history lists the revisions up to from, newest first. A revision can have several versions, which
+// differ in their expiry time. Its item is the newest of them, but from op.V11 on with the timestamp
+// of the oldest that is stored. The status is TooLarge if the values exceed ResultBytesMax.
+func history(reader mvcc.Reader, at, safe op.Timestamp, rules op.ClusterVersion, o *op.History, from uint64) (res op.Result, err error) {
 	var last uint64
+	var written []op.Timestamp // for each item
 	bytes := 0
+	v := mvcc.NewAt(reader, at).WithVersion(rules)
 	v.OmitStringsAbove(o.ValueBytesMax)
 	_, err = v.VersionsFrom(op.Key(o.Key), from, func(r mvcc.Record, gone bool) (bool, error) {
-		if len(res.Items) > 0 && r.Rev == last {
+		if newest := len(res.Items) - 1; newest >= 0 && r.Rev == last {
+			if rules >= op.V11 && r.Deleted == res.Items[newest].Deleted {
+				written[newest] = r.TS
+			}
 			return true, nil
 		}
 		if len(res.Items) == int(o.Limit) {
@@ -223,10 +229,19 @@ func history(v *mvcc.At, o *op.History, from uint64) (res op.Result, err error) 
 			return false, nil
 		}
 		last = r.Rev
+		written = append(written, r.TS)
 		res.Items = append(res.Items, op.Item{Value: clip(r.Value), Rev: r.Rev, TS: r.TS, ExpireAt: r.ExpireAt,
 			Deleted: r.Deleted, Lost: gone, Type: ItemType(r.Type)})
 		return true, nil
 	})
+	if err != nil {
+		return res, err
+	}
+	// The pages of a collection are read by the timestamp of the newest version, which stays readable longest.
+	res, err = flattenVersions(reader, at, safe, o, res)
+	for i := range res.Items {
+		res.Items[i].TS = written[i]
+	}
 	return res, err
 }
 
