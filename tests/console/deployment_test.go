@@ -54,8 +54,8 @@ func TestBackupToS3(t *testing.T) {
 	if _, body := v.send("/ui/operations/backup", v.form("/ui/operations/backup")); !strings.Contains(body, "The backup was started") {
 		t.Fatalf("the backup was not started:\n%s", body)
 	}
-	body := v.await("/ui/operations", `"State">complete`)
-	location := regexp.MustCompile(`"State">complete</td>\n.*"Location"><div[^>]*>([^<]+)`).FindStringSubmatch(body)[1]
+	body := v.await("/ui/operations", `"State">written`)
+	location := regexp.MustCompile(`"State">written</td>\n.*"Location"[^>]*><div[^>]*>([^<]+)`).FindStringSubmatch(body)[1]
 	object := strings.TrimPrefix(location, "s3://"+s3server.Bucket+"/")
 	if _, err := s3.Client.StatObject(t.Context(), s3server.Bucket, object, minio.StatObjectOptions{}); err != nil {
 		t.Errorf("the page shows the location %s: %v", location, err)

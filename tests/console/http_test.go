@@ -139,12 +139,14 @@ func TestLoginEndsWithTheUsersPassword(t *testing.T) {
 		v := n.visit().logIn("ops", "pw")
 		v.expect("/ui/keys", 200, "!<h1>Log in")
 		n.do(append([]string{"ACL", "SETUSER", "ops"}, change...)...)
+		v.expect("/ui/keys", 200, "<h1>Log in", "disabled or deleted, or its passwords changed")
+		n.do("ACL", "SETUSER", "ops", "on", "resetpass", ">pw")
 		v.expect("/ui/keys", 200, "<h1>Log in")
 	}
 	v := n.visit().logIn("", "secret")
 	v.expect("/ui/login?next=//elsewhere.example/ui/", 200, "!elsewhere")
 	v.send("/ui/logout", v.form("/ui/keys"))
-	v.expect("/ui/keys", 200, "<h1>Log in")
+	v.expect("/ui/keys", 200, "<h1>Log in", "!has ended")
 }
 
 // The confirmation can stay open while the owner releases the lock and acquires it again.
@@ -350,6 +352,20 @@ func TestLeasePageCountsItsOwnNames(t *testing.T) {
 	v.expect("/ui/locks/lease?id="+lease, 200, "0 locks on this page", "!150 keys")
 }
 
+func TestSearchOfLeasesReadsAllTheirNames(t *testing.T) {
+	t.Parallel()
+	v := start(t).visit()
+	lease := v.do("LEASE", "GRANT", "600000").Text
+	v.do("EVAL", "for i = 1000, 2100 do redis.call('KSET', 'k' .. i, 'v', 'LEASE', ARGV[1]) end", "0", lease)
+	v.do("KSET", "large", strings.Repeat("x", 100<<10), "LEASE", lease)
+	v.do("LOCK", "job", "worker", "0", "LEASE", lease)
+	for _, q := range []string{"k1000", "k2100", "large", "worker", lease} {
+		v.expect("/ui/locks/leases?q="+q, 200, "lease?id="+lease)
+	}
+	v.expect("/ui/locks/leases?q=k2101", 200, "No lease matches")
+	v.expect("/ui/keys/key?name=large", 200, "lease?id="+lease)
+}
+
 func TestStreamPage(t *testing.T) {
 	t.Parallel()
 	v := start(t).visit()
@@ -435,10 +451,10 @@ func TestEmptyListsSayWhatIsMissing(t *testing.T) {
 	n.do("ACL", "SETUSER", "two", "on", ">pw", "%R~a:*", "~b:*", "%W~c:*", "+@read")
 	n.do("ACL", "SETUSER", "lister", "on", ">pw", "~z:*", "+@read", "(~* +get)")
 	n.do("ACL", "SETUSER", "one", "on", ">pw", "%R~a:*", "+@read")
-	n.visit().logIn("one", "pw").expect("/ui/keys?q=gone", 200, "key?name=a%3Agone", "changes?prefix=a%3Agone&amp;since=-1h")
+	n.visit().logIn("one", "pw").expect("/ui/keys?q=gone", 200, "key?name=a%3Agone", "changes?q=gone&amp;since=-1h")
 	two := n.visit().logIn("two", "pw")
 	two.expect("/ui/keys", 200, ">a:k<", ">b:k<", ">a:*<", ">b:*<", "!c:*")
-	two.expect("/ui/keys/changes", 403, "/ui/keys/changes?prefix=b%3A")
+	two.expect("/ui/keys/changes", 403, "/ui/keys/changes?prefix=b%3A", "Choose a prefix", "!administrator")
 	two.expect("/ui/sequences", 200, "None among the names that you may read", "!There are no sequences")
 	n.visit().logIn("lister", "pw").expect("/ui/locks", 200, "You may not inspect 1 lock", "!No lock is held")
 	n.visit().expect("/ui/sequences?q=none&cursor=1", 200, "no further entries", "!No sequence matches", `!id="scope"`)
@@ -455,6 +471,7 @@ func TestComparisonsShowEveryChange(t *testing.T) {
 		{`'SET', k, 'a'`, `'SET', k, 'a\n'`, `class="added"`},
 		{`'SET', k, 'ab'`, `'SET', k, 'a\226\128\139b'`, "<mark>\u200b</mark>"},
 		{`'SET', k, '\195\169'`, `'SET', k, 'e\204\129'`, "<mark>"},
+		{`'SET', k, ('\255'):rep(400) .. 'a'`, `'SET', k, ('\255'):rep(400) .. 'b'`, "<mark>b</mark>"},
 		{`'HSET', k, 'a', 'b'`, `'SET', k, 'a: b'`, "from hash to string"},
 		{`'HSET', k, 'a', '1'`, `'ZADD', k, '1', 'a'`, "from hash to zset"},
 		{`'RPUSH', k, 'a'`, `'SADD', k, 'a'`, "from list to set"},

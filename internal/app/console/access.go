@@ -36,7 +36,7 @@ func (r *request) admit(public bool) error {
 			Hint: "This node has listen-tls, so it takes no password in plain text from another host. Set admin-listen-tls, " +
 				"use a proxy that sends X-Forwarded-Proto: https, or open the console as localhost."}
 	}
-	r.login = r.console.logins.find(r.http, r.Now)
+	r.login, r.LoginEnded = r.console.logins.find(r.http, r.Now)
 	r.CSRF = r.console.logins.formToken(r.login)
 	hasToken := hmac.Equal([]byte(r.http.PostForm.Get("csrf")), []byte(r.CSRF))
 	// A tab from an earlier login can still log in and out. CrossOriginProtection has checked the origin.
@@ -148,13 +148,12 @@ func logIn(r *request) (any, error) {
 	name := cmp.Or(strings.TrimSpace(f.Name), acl.Default)
 	// The passwords are noted before AUTH, so that a concurrent change ends the login.
 	l := newLogin(r.console.options.Commands.Auth().Users.Get(name), r.Now)
-	r.console.logins.remove(r.login)
-	r.login, r.LoggedIn = nil, false
-	r.CSRF = r.console.logins.formToken(nil)
 	if _, err := r.do("AUTH", name, r.http.PostForm.Get("password")); err != nil {
 		return f, err
 	}
-	r.setCookie(r.console.logins.add(l), int(loginLifetime.Seconds()))
+	r.console.logins.remove(r.login)
+	// The cookie outlives the login, so that the next page can say why the login has ended.
+	r.setCookie(r.console.logins.add(l), 2*int(loginLifetime.Seconds()))
 	return f, redirect(f.Next)
 }
 

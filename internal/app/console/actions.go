@@ -1,10 +1,15 @@
 package console
 
 import (
+	"cmp"
 	"crypto/rand"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
+
+	"kahuna/internal/base/text"
+	"kahuna/internal/cluster/status/health"
 )
 
 // action is a change that the console makes after a confirmation. Its arguments are in the URL,
@@ -14,7 +19,7 @@ type action struct {
 	Facts   [][2]string // labels and values
 	Effect  string
 	Warning string // a risk in the present state of the cluster, or ""
-	Button  string
+	Button  string // "" if the action would change nothing
 	Back    string // the page that offered the action
 	command []string
 	// done returns the notice for the command's reply.
@@ -35,9 +40,8 @@ func breakLock(r *request) (*action, error) {
 	name := r.Param("name")
 	a := &action{
 		Title: "Break this lock?", Facts: [][2]string{{"Lock", name}, {"Holder", "all holders"}}, Button: "Break the lock",
-		Effect: "The lock passes to the next waiter at once, with a larger fencing token. The holder is not told and may keep " +
-			"working until its next renewal fails.",
-		Back: r.Link("/ui/locks/lock", "name", name), command: []string{"LOCKBREAK", name},
+		Effect: "A holder is not told, and may keep working until its next renewal fails.",
+		Back:   r.Link("/ui/locks/lock", "name", name), command: []string{"LOCKBREAK", name},
 		done: func(removed reply) string {
 			if removed.Int == 0 {
 				return "The hold had already ended. Nothing was changed."
@@ -53,7 +57,33 @@ func breakLock(r *request) (*action, error) {
 			a.command = append(a.command, "TOKEN", r.Param("token"))
 		}
 	}
-	return a, nil
+	if !r.May("LOCKINFO", name) {
+		return a, nil
+	}
+	info, err := r.do("LOCKINFO", name)
+	holders, waiting := info.field("holders").list(), info.IntOf("waiting")
+	kept := len(slices.DeleteFunc(slices.Clone(holders), func(h reply) bool {
+		return !r.query.Has("owner") || h.TextOf("owner") == r.Param("owner") && cmp.Or(r.Param("token"), h.TextOf("token")) == h.TextOf("token")
+	}))
+	switch {
+	case kept == len(holders):
+		a.Effect, a.Button = "The hold has already ended, so there is nothing to break.", ""
+	case waiting > 0 && (kept == 0 || info.TextOf("mode") == "permits"):
+		a.Effect = "The next waiter acquires the lock, with a larger fencing token. " + a.Effect
+	case kept > 0:
+		a.Effect = "The lock stays held by " + text.Count(kept, "other holder") + ". " + a.Effect
+	default:
+		a.Effect = "The lock becomes free, because no client is waiting. " + a.Effect
+	}
+	return a, err
+}
+
+// needsNode reports whether the other nodes that are up and active are too few for the majority of some partition.
+func needsNode(report *health.Report, id string) bool {
+	others := slices.DeleteFunc(slices.Clone(report.Nodes), func(n health.Node) bool { return n.ID == id || n.Replaced || n.Status != "active" })
+	active := len(others)
+	up := len(slices.DeleteFunc(others, func(n health.Node) bool { return !n.Up }))
+	return slices.ContainsFunc(report.Partitions, func(p health.Partition) bool { return p.ID > 0 && up <= min(len(p.Replicas), active)/2 })
 }
 
 func drainNode(r *request) (*action, error) {
@@ -67,7 +97,7 @@ func drainNode(r *request) (*action, error) {
 		}
 		a := &action{
 			Title: "Drain this node?", Facts: [][2]string{{"Node", n.Name}, {"Address", n.Address}, {"ID", n.ID}}, Button: "Drain the node",
-			Effect: "The cluster moves the node's leaderships to other nodes, and its replicas to spare nodes, so that it can be stopped.",
+			Effect: "The cluster moves the node's leaderships to other nodes, and its replicas to spare nodes if there are any, so that it can be stopped.",
 			Back:   "/ui/operations", command: []string{"NODE", "DRAIN", n.ID},
 			done: func(reply) string { return "The node is being drained." },
 		}
@@ -75,7 +105,15 @@ func drainNode(r *request) (*action, error) {
 			a.Title, a.Button = "Cancel the drain of this node?", "Cancel the drain"
 			a.Effect = "The cluster moves replicas and leaderships back to the node."
 			a.command, a.done = append(a.command, "OFF"), func(reply) string { return "The drain was cancelled." }
-		} else {
+		}
+		switch cancels := r.query.Has("off"); {
+		case cancels && n.Status != "draining", !cancels && n.Status != "active":
+			a.Effect, a.Button = "There is nothing to do, because the node is "+n.Status+".", ""
+		case cancels:
+		case n.Up && needsNode(report, n.ID):
+			a.Effect = "The other nodes cannot take over from this node, so expect the cluster to refuse the drain."
+			a.Warning = "too few other nodes are up. Stopping this node stops the cluster"
+		default:
 			a.Warning = report.DrainWarning(n.ID)
 		}
 		return a, nil
@@ -83,12 +121,23 @@ func drainNode(r *request) (*action, error) {
 	return nil, &problem{Status: http.StatusNotFound, Title: "There is no such node", Hint: "The operations page lists the nodes."}
 }
 
-func startBackup(*request) (*action, error) {
-	return &action{
+func startBackup(r *request) (*action, error) {
+	a := &action{
 		Title: "Start a backup?", Button: "Start the backup",
 		Effect: "The cluster writes a backup to its backup-target now. It is incremental if the target has a full backup to build on.",
 		Back:   "/ui/operations", command: []string{"BACKUP", "NOW"}, done: func(reply) string { return "The backup was started." },
-	}, nil
+	}
+	if !r.May("BACKUP", "STATUS") {
+		return a, nil
+	}
+	status, err := r.do("BACKUP", "STATUS")
+	if status.TextOf("target") == "" {
+		a.Effect, a.Button = "The cluster has no backup-target, so it cannot write a backup.", ""
+	}
+	if status.IntOf("running") != 0 {
+		a.Warning = "a backup is already running"
+	}
+	return a, err
 }
 
 // confirm returns the page that describes an action.

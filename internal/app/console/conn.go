@@ -88,6 +88,11 @@ func deniesName(err error) bool {
 	return hasPrefix(err, "NOPERM") && !strings.HasSuffix(err.Error(), "' command")
 }
 
+// isCollected reports whether an error refuses a read before the safe point.
+func isCollected(err error) bool {
+	return hasPrefix(err, "ERR") && strings.Contains(err.Error(), " was collected")
+}
+
 func hasPrefix(err error, prefix string) bool {
 	return err != nil && strings.HasPrefix(err.Error(), prefix+" ")
 }

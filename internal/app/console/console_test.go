@@ -77,7 +77,8 @@ func TestRates(t *testing.T) {
 		remaining uint64
 		rate      float64
 		known     bool
-	}{{0, 1000, 0, false}, {2, 980, 10, true}, {10, 900, 10, true}, {20, 900, 0, true}, {22, 1000, 0, false}} {
+	}{{0, 1000, 0, false}, {2, 980, 0, false}, {10, 900, 10, true}, {20, 900, 5, true}, {30, 900, 0, true},
+		{40, 899, 0.05, true}, {42, 100, 0, false}, {44, 90, 0, false}, {70, 90, 0, false}, {72, 90, 0, true}, {74, 1000, 0, false}} {
 		rate, known := m.observe(sequenceID{step: 1}, step.remaining, began.Add(time.Duration(step.second)*time.Second))
 		if rate != step.rate || known != step.known {
 			t.Errorf("at second %d the rate is %v, %v", step.second, rate, known)
@@ -94,7 +95,7 @@ func TestRateOfACycle(t *testing.T) {
 			remaining, at := uint64(49-20*second%50), began.Add(time.Duration(second)*time.Second)
 			m.observe(id, remaining, at)
 			// The second page has read the sequence before the first.
-			if rate, known := m.observe(id, remaining+1, at); second > 0 && (rate != 20 || !known) {
+			if rate, known := m.observe(id, remaining+1, at); second > 1 && (rate != 20 || !known) {
 				t.Errorf("with step %d, at second %d the rate is %v, %v; want 20", step, second, rate, known)
 			}
 		}

@@ -31,6 +31,7 @@ type keyRow struct {
 	Type        string // "" if it is unknown
 	Length      int64
 	TTLMilli    int64
+	Lease       int64 // the lease that the key is attached to, or 0
 }
 
 // Size formats the length in the unit of the key's type.
@@ -126,7 +127,7 @@ func (r *request) browse(list *keyList, withAsOf bool) error {
 }
 
 func (r *request) search(list *keyList) error {
-	names, next, err := r.scan(list.Prefix, "SCAN")
+	names, next, err := r.scan(r.nameSearch(list.Prefix), "SCAN")
 	list.NextParam, list.Next = "cursor", next
 	for _, name := range names {
 		list.Rows = append(list.Rows, &keyRow{Name: name, Label: name})
@@ -134,8 +135,8 @@ func (r *request) search(list *keyList) error {
 	return err
 }
 
-// describeKeys fills in the types, lengths and expiry times, as far as the user may run the commands
-// for them. It drops the keys that have gone.
+// describeKeys fills in the types, lengths, expiry times and leases, as far as the user may run the
+// commands for them. It drops the keys that have gone.
 func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 	expiry := "PTTL"
 	if r.AsOf != "" {
@@ -178,5 +179,26 @@ func (r *request) describeKeys(rows []*keyRow) ([]*keyRow, error) {
 			row.Type = "" // The key was replaced meanwhile, or the command is not permitted.
 		}
 	}
-	return slices.DeleteFunc(rows, func(row *keyRow) bool { return gone[row] }), nil
+	return slices.DeleteFunc(rows, func(row *keyRow) bool { return gone[row] }), r.readLeases(typed)
+}
+
+// readLeases fills in the leases. Only a string without an expiry time can have one.
+func (r *request) readLeases(rows []*keyRow) error {
+	rows = slices.DeleteFunc(rows, func(row *keyRow) bool { return row.Type != "string" || row.TTLMilli > 0 })
+	cmds := make([][]string, len(rows))
+	for i, row := range rows {
+		cmds[i] = []string{"KGET", row.Name, "META"}
+		// KPREFIX asks every partition, but does not read the value.
+		if row.Length > pageBytes && r.May("KPREFIX", row.Name) {
+			cmds[i] = []string{"KPREFIX", row.Name, "LIMIT", "1", "KEYSONLY", "META"}
+		}
+	}
+	replies, err := r.pipeline(cmds...)
+	for i, meta := range replies {
+		if first := meta.at(1).at(0); first.TextOf("key") == rows[i].Name {
+			meta = first
+		}
+		rows[i].Lease = meta.IntOf("lease")
+	}
+	return err
 }

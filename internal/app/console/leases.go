@@ -2,12 +2,57 @@ package console
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 )
 
+// leaseNamesShown limits the names in a row of the list of leases.
+const leaseNamesShown = 3
+
+type leaseRow struct {
+	reply         // of LEASE INFO
+	Names []reply // the first that match the search
+}
+
+// leasesPage lists the leases whose ID, or one of whose names or owners, matches the parameter "q".
 func leasesPage(r *request) (any, error) {
 	r.Title = "Leases"
-	return listPage(r, "LEASE SCAN", "LEASE INFO", func(_ string, info reply) reply { return info })
+	matches, names := r.matcher(""), map[string][]reply{}
+	selects := func(id string) (selected bool, err error) {
+		if !matches(id) {
+			names[id], err = r.findAttached(id, 1000, matches)
+			return len(names[id]) > 0, err
+		}
+		if r.May("LEASE", "NAMES", id) {
+			names[id], err = r.findAttached(id, leaseNamesShown, func(string) bool { return true })
+		}
+		return true, err
+	}
+	return listPage(r, search{selects: selects}, "LEASE SCAN", "LEASE INFO", func(id string, info reply) leaseRow {
+		return leaseRow{info, firstN(names[id], leaseNamesShown)}
+	})
+}
+
+// findAttached reads a lease's names in pages of limit, and returns the matches of the first page that has any.
+func (r *request) findAttached(id string, limit int, matches func(string) bool) ([]reply, error) {
+	differs := func(n reply) bool { return !matches(n.TextOf("name")) && !matches(n.TextOf("owner")) }
+	for after := []string(nil); ; {
+		page, err := r.do(append([]string{"LEASE", "NAMES", id, "LIMIT", strconv.Itoa(limit)}, after...)...)
+		found := slices.DeleteFunc(page.at(1).list(), differs)
+		if err != nil || len(found) > 0 || page.at(0).Nil() {
+			return found, err
+		}
+		after = []string{"AFTER", page.at(0).Text}
+	}
+}
+
+// AttachedLink returns the URL of the key or lock in an entry of LEASE NAMES.
+func (r *request) AttachedLink(entry reply) string {
+	path := "/ui/locks/lock"
+	if entry.TextOf("type") == "key" {
+		path = "/ui/keys/key"
+	}
+	return r.Link(path, "name", entry.TextOf("name"), "db", entry.IntOf("db"))
 }
 
 type leaseDetail struct {

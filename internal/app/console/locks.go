@@ -69,7 +69,7 @@ func (r *request) shownTime() time.Time {
 
 func locksPage(r *request) (any, error) {
 	r.Title = "Locks"
-	return listPage(r, "LOCKSCAN", "LOCKINFO", func(name string, info reply) *lock {
+	return listPage(r, r.nameSearch(""), "LOCKSCAN", "LOCKINFO", func(name string, info reply) *lock {
 		return r.parseLock(name, info, holdersShown)
 	})
 }

@@ -26,6 +26,8 @@ type login struct {
 	user      *acl.Entry
 	passwords []string // the digests of the user's passwords at the time of the login
 	expires   time.Time
+	// ended says why the login has ended, or is "". It is never cleared. logins.mu guards it.
+	ended string
 }
 
 func newLogin(user *acl.Entry, now time.Time) *login {
@@ -46,7 +48,7 @@ func (l *login) current() *acl.User {
 // valid is false once the user is deleted or disabled, or its passwords change.
 func (l *login) valid(now time.Time) bool {
 	u := l.current()
-	return u != nil && u.Enabled() && now.Before(l.expires) &&
+	return l.ended == "" && u != nil && u.Enabled() && now.Before(l.expires) &&
 		slices.Equal(u.Passwords(), l.passwords) && (len(l.passwords) > 0 || u.NoPassword())
 }
 
@@ -84,20 +86,25 @@ func (s *logins) add(l *login) string {
 	return cookie
 }
 
-// find returns the valid login of a request, or nil.
-func (s *logins) find(r *http.Request, now time.Time) *login {
+// find returns the valid login of a request, or else why its login has ended, if it had one.
+func (s *logins) find(r *http.Request, now time.Time) (l *login, ended string) {
 	cookie, err := r.Cookie(s.cookie)
 	if err != nil {
-		return nil
+		return nil, ""
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l := s.byID[sha256.Sum256([]byte(cookie.Value))]
-	if l != nil && !l.valid(now) {
-		delete(s.byID, l.id)
-		return nil
+	switch l = s.byID[sha256.Sum256([]byte(cookie.Value))]; {
+	case l == nil:
+		return nil, "this node no longer has it, for example after a restart"
+	case l.valid(now):
+		return l, ""
+	case now.Before(l.expires):
+		l.ended = "the user was disabled or deleted, or its passwords changed"
+	case l.ended == "":
+		l.ended = "it is older than 12 hours"
 	}
-	return l
+	return nil, l.ended
 }
 
 // remove ends a login. l may be nil.

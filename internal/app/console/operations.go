@@ -1,6 +1,9 @@
 package console
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -70,6 +73,21 @@ type backups struct {
 }
 
 func parseBackups(r reply) backups { return backups{r, r.TextOf("target"), r.field("recent").list()} }
+
+// BackupState returns the state of a recent backup. The cluster records only that it has written the
+// file, and a directory of another node may not be this node's directory of the same name.
+func (r *request) BackupState(target string, backup reply) string {
+	if state := backup.TextOf("state"); state != "complete" {
+		return state
+	}
+	path := backup.TextOf("path")
+	if backup.TextOf("node") == r.Node && filepath.Dir(path) == filepath.Clean(target) && filepath.IsAbs(path) {
+		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
+			return "file missing"
+		}
+	}
+	return "written"
+}
 
 type slowCommand struct {
 	At              time.Time

@@ -54,7 +54,10 @@ func problemOf(err error) *problem {
 	}
 	prefix, _, _ := strings.Cut(err.Error(), " ")
 	p, known := problems[prefix]
-	if !known {
+	switch {
+	case isCollected(err):
+		p = problem{Status: http.StatusGone, Title: "The history of that time was collected", Hint: "Enter a later time."}
+	case !known:
 		p = problem{Status: http.StatusBadRequest, Title: "The server refused the request"}
 	}
 	p.Detail = err.Error()

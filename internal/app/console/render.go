@@ -46,11 +46,10 @@ var functions = template.FuncMap{
 	"micros":     formatMicros,
 	"count":      func(n any, noun string) string { return text.Count(int(toInt(n)), noun) },
 	"add":        func(a, b int64) int64 { return a + b },
-	"join":       strings.Join,
 	"unix":       time.UnixMilli,
 	"tsTime":     timeOf,
 	"date":       func(t time.Time) string { return t.UTC().Format(time.DateTime) },
-	"precise":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
+	"precise":    formatPrecise,
 	"clock":      func(t time.Time) string { return t.UTC().Format(time.TimeOnly) },
 	"ago": func(now, t time.Time) string {
 		return text.Duration(max(now.Sub(t), time.Second).Truncate(time.Second)) + " ago"
@@ -149,7 +148,7 @@ func head(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
-	for i := 1; i < utf8.UTFMax && !utf8.RuneStart(s[n]); i++ {
+	for i := 1; i < utf8.UTFMax && n > 0 && !utf8.RuneStart(s[n]); i++ {
 		n--
 	}
 	return s[:n]
@@ -180,5 +179,7 @@ func formatNumber(n any) string {
 	}
 	return humanize.CommafWithDigits(f, 0)
 }
+
+func formatPrecise(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") }
 
 func formatMicros(n int64) string { return text.Duration(time.Duration(n) * time.Microsecond) }

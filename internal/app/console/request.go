@@ -31,6 +31,7 @@ type request struct {
 	Title, Section string
 	Node, User     string
 	LoggedIn       bool
+	LoginEnded     string // why the login in the request's cookie has ended, or ""
 	CSRF           string
 	Now            time.Time
 	DB             int
@@ -65,22 +66,31 @@ func (r *request) number(name string) int {
 // parseScope reads the name, the database and the time that a page shows.
 func (r *request) parseScope() error {
 	if param := r.Param("field"); param != "" { // A form names its parameter that has the format of fieldText.
-		r.query.Set(param, parseField(r.Param(param)))
+		typed := r.Param(param)
+		if param == "prefix" {
+			typed = strings.TrimRight(typed, " ")
+		}
+		r.query.Set(param, parseField(typed))
 		r.query.Del("field")
 	}
+	r.query.Set("q", strings.TrimSpace(r.Param("q")))
 	db, err := strconv.Atoi(cmp.Or(r.Param("db"), "0"))
 	if err != nil || db < 0 || db >= op.Databases {
 		return badInput("%q is not a database; use 0 to %d", r.Param("db"), op.Databases-1)
 	}
 	r.DB = db
 	r.AsOf, r.AsOfTime, err = parseAsOf(r.Param("asof"), r.Now)
+	// A time that a page has printed must include the revision that was written in its millisecond.
+	if r.AsOf != "" && strings.Contains(r.Param("asof"), formatPrecise(r.AsOfTime)) {
+		r.AsOf = fmt.Sprint(uint64(op.FromUnixMilli(r.AsOfTime.UnixMilli()+1) - 1))
+	}
 	return err
 }
 
 // parseAsOf accepts the forms of the command line, and also times without a zone or date. Those are
 // in UTC like all times that the console shows, and refer to the last 24 hours. arg is "" for the present.
 func parseAsOf(typed string, now time.Time) (arg string, at time.Time, err error) {
-	typed = strings.TrimSpace(typed)
+	typed = strings.TrimSuffix(strings.TrimSpace(typed), " UTC")
 	if typed == "" || strings.EqualFold(typed, "now") {
 		return "", at, nil
 	}
@@ -110,6 +120,17 @@ func parseAsOf(typed string, now time.Time) (arg string, at time.Time, err error
 	}
 	return arg, timeOf(n), nil
 }
+
+// TimeField returns a parameter that holds a time as a form shows it, with a date in place of a number.
+func (r *request) TimeField(name string) string {
+	if arg, at, _ := parseAsOf(r.Param(name), r.Now); arg == r.Param(name) && at.Unix() > 0 {
+		return formatPrecise(at)
+	}
+	return r.Param(name)
+}
+
+// Refused reports whether the page is the response to a form that has failed.
+func (r *request) Refused() bool { return r.Problem != nil && r.http.Method == http.MethodPost }
 
 // timeOf returns the time of a cluster timestamp.
 func timeOf(timestamp int64) time.Time { return time.UnixMilli(op.Timestamp(timestamp).UnixMilli()) }

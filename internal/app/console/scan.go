@@ -17,25 +17,49 @@ const (
 	searchTime = 500 * time.Millisecond
 )
 
-// scan returns a sorted page of the names that a command of the SCAN family finds, starting at the
-// parameter "cursor". next is "" at the end. The names begin with prefix, and the parameter "q" is a
-// search in their displayed text.
-func (r *request) scan(prefix string, command ...string) (names []string, next string, err error) {
-	// An escape sequence can be a byte or literal text, so the server matches anything in its place.
-	pattern := searchPattern(prefix, anyEscape.ReplaceAllString(r.Param("q"), "*"))
+// search selects names.
+type search struct {
+	pattern string // the argument of MATCH, or ""
+	// selects decides about the names that the server has matched with the pattern.
+	selects func(name string) (bool, error)
+}
+
+// matcher returns a function that reports whether a name begins with prefix and then contains the
+// parameter "q" in its displayed text.
+func (r *request) matcher(prefix string) func(name string) bool {
 	wanted := []byte(searchPattern(displayed(prefix), displayed(r.Param("q"))))
-	differs := func(name string) bool { return len(wanted) > 0 && !glob.Match(wanted, []byte(displayed(name))) }
+	return func(name string) bool { return len(wanted) == 0 || glob.Match(wanted, []byte(displayed(name))) }
+}
+
+// nameSearch returns the search for the names that matcher accepts.
+func (r *request) nameSearch(prefix string) search {
+	// An escape sequence can be a byte or literal text, so the server matches anything in its place.
+	pattern, matches := searchPattern(prefix, anyEscape.ReplaceAllString(r.Param("q"), "*")), r.matcher(prefix)
+	return search{pattern, func(name string) (bool, error) { return matches(name), nil }}
+}
+
+// scan returns a sorted page of the names that a command of the SCAN family finds, starting at the
+// parameter "cursor". next is "" at the end.
+func (r *request) scan(s search, command ...string) (names []string, next string, err error) {
 	next = cmp.Or(r.Param("cursor"), "0")
 	for began := time.Now(); len(names) < pageRows && time.Since(began) < searchTime; {
 		args := append(slices.Clone(command), next, "COUNT", strconv.Itoa(pageRows-len(names)))
-		if pattern != "" {
-			args = append(args, "MATCH", pattern)
+		if s.pattern != "" {
+			args = append(args, "MATCH", s.pattern)
 		}
 		page, err := r.do(args...)
 		if err != nil {
 			return nil, "", err
 		}
-		names = append(names, slices.DeleteFunc(page.at(1).texts(), differs)...)
+		for _, name := range page.at(1).texts() {
+			selected, err := s.selects(name)
+			if err != nil {
+				return nil, "", err
+			}
+			if selected {
+				names = append(names, name)
+			}
+		}
 		if next = page.at(0).Text; next == "0" {
 			next = ""
 			break
@@ -55,9 +79,9 @@ type listing[T any] struct {
 
 // listPage finds names with scanCommand, and makes a row of each one's reply to infoCommand. It skips
 // the names that have gone, and those for which no single selector of the user allows infoCommand.
-func listPage[T any](r *request, scanCommand, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
+func listPage[T any](r *request, s search, scanCommand, infoCommand string, row func(name string, info reply) T) (*listing[T], error) {
 	r.AsOf, r.AsOfTime = "", time.Time{}
-	names, next, err := r.scan("", strings.Fields(scanCommand)...)
+	names, next, err := r.scan(s, strings.Fields(scanCommand)...)
 	list := &listing[T]{Next: next}
 	if err != nil {
 		return list, err

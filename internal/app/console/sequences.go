@@ -64,7 +64,7 @@ func (s *sequence) Outlook() string {
 
 func sequencesPage(r *request) (any, error) {
 	r.Title = "Sequences"
-	return listPage(r, "SEQSCAN", "SEQGET", func(name string, info reply) *sequence {
+	return listPage(r, r.nameSearch(""), "SEQSCAN", "SEQGET", func(name string, info reply) *sequence {
 		s := &sequence{
 			Name: name, Start: info.IntOf("start"), Step: info.IntOf("step"), Min: info.IntOf("min"), Max: info.IntOf("max"),
 			Last: info.IntOf("last"), Created: info.IntOf("created"), Started: !info.field("last").Nil(), Cycle: info.IntOf("cycle") != 0,
@@ -76,8 +76,10 @@ func sequencesPage(r *request) (any, error) {
 }
 
 const (
-	// A rate is measured over between rateWindow and twice that.
-	rateWindow = 10 * time.Second
+	// A rate is measured over about rateWindow, or else over the last two intervals between observations.
+	rateWindow = 20 * time.Second
+	// jumpShare is the share of a window's values above which one interval counts as a jump.
+	jumpShare = 0.9
 	// ratesMax limits the sequences that are remembered.
 	ratesMax = 2000
 )
@@ -85,7 +87,7 @@ const (
 // rates measures sequences between page views, because they have no history to read.
 type rates struct {
 	mu   sync.Mutex
-	seen map[sequenceID][3]observation // the starts of the last two windows, and the latest
+	seen map[sequenceID][]observation // oldest first
 }
 
 // sequenceID includes the settings, because SEQALTER changes what remains without issuing a value.
@@ -98,39 +100,44 @@ type sequenceID struct {
 
 type observation struct {
 	remaining uint64
-	issued    float64 // since the first observation
+	issued    float64 // since the observation before
 	at        time.Time
 }
 
 // observe returns the rate of a sequence, if it was seen recently and has not been set back since.
-// It counts at most one wrap between two observations.
+// It counts at most one wrap between two observations. A jump has no rate, because SEQSET can cause it.
 func (m *rates) observe(id sequenceID, remaining uint64, at time.Time) (perSecond float64, known bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	past, found := m.seen[id]
 	if !found && (m.seen == nil || len(m.seen) >= ratesMax) {
-		m.seen = map[sequenceID][3]observation{}
+		m.seen = map[sequenceID][]observation{}
 	}
-	last := past[2]
+	var last observation
+	if found {
+		last = past[len(past)-1]
+	}
 	issued, wentBack := last.remaining-remaining, remaining > last.remaining
 	if wentBack {
 		issued += uint64(id.max-id.min)/uint64(max(id.step, -id.step)) + 1 // the values of one cycle
 	}
-	now := observation{remaining, last.issued + float64(issued), at}
 	switch age := at.Sub(last.at); {
 	case age < time.Second: // Concurrent pages can arrive out of order, which would look like a wrap.
 	case age > 2*refreshMax || wentBack && !id.cycle:
-		now.issued = 0
-		past = [3]observation{now, now, now}
-	case at.Sub(past[1].at) >= rateWindow:
-		past = [3]observation{past[1], now, now}
+		past = []observation{{remaining, 0, at}}
 	default:
-		past[2] = now
+		past = append(past, observation{remaining, float64(issued), at})
+	}
+	for len(past) > 3 && at.Sub(past[0].at) > rateWindow {
+		past = past[1:]
 	}
 	m.seen[id] = past
-	elapsed := past[2].at.Sub(past[0].at)
-	if elapsed == 0 {
+	var total, largest float64
+	for _, o := range past[1:] {
+		total, largest = total+o.issued, max(largest, o.issued)
+	}
+	if jumped := largest > max(1, jumpShare*total); jumped || len(past) == 1 {
 		return 0, false
 	}
-	return (past[2].issued - past[0].issued) / elapsed.Seconds(), true
+	return total / past[len(past)-1].at.Sub(past[0].at).Seconds(), true
 }

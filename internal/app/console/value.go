@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // pageBytes is how much of a string one page shows. A page of elements is never cut, and ends once it has eight times that.
@@ -39,19 +40,27 @@ type value struct {
 	// The parameters of the next page.
 	Cursor string
 	Skip   int
+	// If a text has several pages, First and Last are the positions of this page's bytes, counted
+	// from 1, and Previous is the parameter "skip" of the page before.
+	First, Last, Previous int
 }
 
 func readString(r *request, key *keyRow, v *value) error {
-	from := r.number("skip")
-	rest, err := r.do("GETRANGE", key.Name, strconv.Itoa(from), strconv.Itoa(from+pageBytes))
-	v.setText(rest.Text, from)
+	skip := r.number("skip")
+	offset := max(skip-utf8.UTFMax, 0)
+	part, err := r.do("GETRANGE", key.Name, strconv.Itoa(offset), strconv.Itoa(skip+pageBytes))
+	v.setText(part.Text, offset, skip)
 	return err
 }
 
-// setText sets the page to the beginning of rest, which is at the offset from of a text.
-func (v *value) setText(rest string, from int) {
-	page := head(rest, pageBytes)
-	v.Text, v.Skip, v.More = indent(page), from+len(page), len(page) < len(rest)
+// setText sets the page to the pageBytes of a text that follow skip. Both ends move back to the start
+// of a character. part is the text from offset on.
+func (v *value) setText(part string, offset, skip int) {
+	from, to := len(head(part, skip-offset)), len(head(part, skip-offset+pageBytes))
+	v.Text, v.Skip, v.More = indent(part[from:to]), skip+pageBytes, to < len(part)
+	if paged := skip > 0 || v.More; paged && from < to {
+		v.First, v.Last, v.Previous = offset+from+1, offset+to, max(skip-pageBytes, 0)
+	}
 }
 
 // indent indents a JSON object or array on one line, and returns all other text unchanged.

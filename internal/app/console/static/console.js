@@ -111,7 +111,9 @@ async function refresh(live) {
   } else {
     update(live, next);
   }
-  document.getElementById("updated")?.replaceChildren(page.getElementById("updated")?.textContent ?? "");
+  for (const id of ["updated", "other-nodes"]) {
+    document.getElementById(id)?.replaceChildren(...(page.getElementById(id)?.childNodes ?? []));
+  }
   markStale("");
 }
 
@@ -144,7 +146,10 @@ async function keepCurrent(live) {
       markStale(pauseReason());
       await sleep(200);
     }
+    // The request can outlast many intervals, so the page is marked when the third update is due.
+    const overdue = setTimeout(() => markStale("This node has not responded yet", true), 2 * delay);
     await refresh(live).catch(() => markStale("This node does not respond", true));
+    clearTimeout(overdue);
   }
 }
 
