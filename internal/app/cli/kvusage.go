@@ -18,7 +18,14 @@ func kvUsageCommand() *cli.Command {
 
 func kvUsage(c *session) error {
 	prefix := strings.Join(c.args, "")
-	folders, err := keytree.Measure(prefix, c.String("separators"), c.page)
+	folders, err := keytree.Measure(prefix, c.String("separators"), func(command []string) (keytree.UsagePage, error) {
+		next, rows, err := c.page(command...)
+		page := keytree.UsagePage{Next: next.Text, Last: next.Nil()}
+		for _, row := range rows {
+			page.Rows = append(page.Rows, keytree.Usage{Name: row.Parts[0].Text, Keys: row.Parts[1].Int, LiveBytes: row.Parts[2].Int, HistoryBytes: row.Parts[3].Int})
+		}
+		return page, err
+	})
 	if err != nil {
 		return err
 	}

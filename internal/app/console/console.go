@@ -108,6 +108,7 @@ var pages = map[string]page{
 	"GET /ui/keys":         {section: "keys", template: "keys", build: keysPage},
 	"GET /ui/keys/key":     {section: "keys", template: "key", build: keyPage},
 	"GET /ui/keys/changes": {section: "keys", template: "changes", build: changesPage},
+	"GET /ui/keys/usage":   {section: "keys", template: "usage", build: usagePage},
 	"GET /ui/sequences":    {section: "sequences", template: "sequences", build: sequencesPage},
 	"GET /ui/operations":   {section: "operations", template: "operations", build: operationsPage},
 

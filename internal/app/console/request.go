@@ -23,6 +23,7 @@ type request struct {
 	login   *login // nil for the default user without a password, and on public pages
 	conn    *conn  // nil before the first command
 	refresh time.Duration
+	static  bool          // The page is too costly to refresh itself.
 	busy    time.Duration // spent in commands
 	// scopeErr reports an invalid time, or a database that cannot be selected. Every command fails
 	// with it, so that the page still shows its form.
@@ -189,9 +190,9 @@ const (
 	refreshFactor = 120
 )
 
-// live makes the page refresh itself, unless it shows the past.
+// live makes the page refresh itself, unless it is static or shows the past.
 func (r *request) live() {
-	if r.AsOf == "" {
+	if r.AsOf == "" && !r.static {
 		r.refresh = max(r.refresh, min(max(refreshMin, refreshFactor*r.busy), refreshMax))
 	}
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"kahuna/client"
+	"github.com/dustin/go-humanize"
+
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/keytree"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/status/health"
-	"kahuna/internal/redis/resp"
 )
 
 // audited returns the entries for the keys that a connection with a name has written, as command, key and outcome, in sorted order.
@@ -171,6 +172,7 @@ func TestBusiestClients(t *testing.T) {
 		if len(names) != 5 || names[3] != "large" || first.Name != "poller" || first.Commands < 3000.0/66 || first.Commands > 3000.0/59 {
 			t.Errorf("the busiest clients, from the last, are %q; the first has %+v", names, first)
 		}
+		s.expectPage(1, "", http.StatusOK, "Busiest clients", ">poller<")
 		if got := admin.do("CLIENT LIST").Text; !regexp.MustCompile(`name=admin .* tot-net-in=1\d\d tot-net-out=[1-9]\d{3} tot-cmds=3\n`).MatchString(got) {
 			t.Errorf("CLIENT LIST returned %q", got)
 		}
@@ -186,13 +188,17 @@ func TestBusiestClients(t *testing.T) {
 
 // measure returns the folders below a prefix, and the cursors that the client has got.
 func (c *pipeClient) measure(prefix string) (byName map[string]keytree.Usage, cursors string) {
-	folders, err := keytree.Measure(prefix, "/:", func(command ...string) (next client.Reply, rows []client.Reply, err error) {
+	folders, err := keytree.Measure(prefix, "/:", func(command []string) (keytree.UsagePage, error) {
 		for i := range command {
 			command[i] = strconv.Quote(command[i])
 		}
-		page := asClientReply(c.do(strings.Join(command, " ")))
-		cursors += page.Parts[0].Text + " "
-		return page.Parts[0], page.Parts[1].Parts, nil
+		reply := c.do(strings.Join(command, " "))
+		page := keytree.UsagePage{Next: reply.Parts[0].Text, Last: reply.Parts[0].Nil()}
+		for _, row := range reply.Parts[1].Parts {
+			page.Rows = append(page.Rows, keytree.Usage{Name: row.Parts[0].Text, Keys: row.Parts[1].Int, LiveBytes: row.Parts[2].Int, HistoryBytes: row.Parts[3].Int})
+		}
+		cursors += page.Next + " "
+		return page, nil
 	})
 	if err != nil {
 		c.t.Fatal(err)
@@ -202,17 +208,6 @@ func (c *pipeClient) measure(prefix string) (byName map[string]keytree.Usage, cu
 		byName[f.Name] = f
 	}
 	return byName, cursors
-}
-
-func asClientReply(r *resp.Reply) client.Reply {
-	converted := client.Reply{Kind: r.Kind, Text: r.Text, Int: r.Int}
-	if r.Nil() {
-		converted.Kind = '_'
-	}
-	for _, part := range r.Parts {
-		converted.Parts = append(converted.Parts, asClientReply(part))
-	}
-	return converted
 }
 
 func TestUsageByFolder(t *testing.T) {
@@ -249,6 +244,9 @@ func TestUsageByFolder(t *testing.T) {
 		if below, _ := c.measure("live/"); len(below) != 2 || below["live/0/"].Keys != 50 {
 			t.Errorf("below live/, the folders are %+v", below)
 		}
+		s.expectPage(2, "keys?prefix=live/", http.StatusOK, "/ui/keys/usage?prefix=live%2F")
+		s.expectPage(2, "keys/usage", http.StatusOK, ">gone:<", ">Keys in no folder<", humanize.IBytes(uint64(hot.HistoryBytes)), "does not update itself")
+		s.expectPage(2, "keys/usage?prefix=live/", http.StatusOK, ">live/1/<", ">50<", "!gone:")
 		hexName := fmt.Sprintf("%x", "hot/k")
 		if own, ownCursors := s.keep(2, "AUTH app pw").measure(""); len(own) != 1 || own["live/"] != folders["live/"] || strings.Contains(ownCursors, hexName) {
 			t.Errorf("a restricted user sees %+v, and the cursors %s", own, ownCursors)

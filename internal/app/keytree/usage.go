@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-
-	"kahuna/client"
 )
 
 // foldersMax bounds the folders that Measure keeps.
@@ -29,17 +27,24 @@ func (u *Usage) Add(other Usage) {
 	u.HistoryBytes += other.HistoryBytes
 }
 
+// UsagePage is a reply of KUSAGE.
+type UsagePage struct {
+	Rows []Usage
+	// Next is the position after the page, unless Last is set.
+	Next string
+	Last bool
+}
+
 // Measure returns the folders directly below a prefix, largest first. Each character of separators ends a folder's name.
-// readPage sends a command, and returns the two parts of its reply.
-func Measure(prefix, separators string, readPage func(command ...string) (next client.Reply, rows []client.Reply, err error)) ([]Usage, error) {
+// readPage sends a command.
+func Measure(prefix, separators string, readPage func(command []string) (UsagePage, error)) ([]Usage, error) {
 	folders, rest := map[string]Usage{}, Usage{Rest: true}
 	for after := []string(nil); ; {
-		next, rows, err := readPage(append([]string{"KUSAGE", prefix, "SEPARATORS", separators}, after...)...)
+		page, err := readPage(append([]string{"KUSAGE", prefix, "SEPARATORS", separators}, after...))
 		if err != nil {
 			return nil, err
 		}
-		for _, row := range rows {
-			sum := Usage{Name: row.Parts[0].Text, Keys: row.Parts[1].Int, LiveBytes: row.Parts[2].Int, HistoryBytes: row.Parts[3].Int}
+		for _, sum := range page.Rows {
 			sum.Add(folders[sum.Name])
 			folders[sum.Name] = sum
 		}
@@ -49,10 +54,10 @@ func Measure(prefix, separators string, readPage func(command ...string) (next c
 				delete(folders, small.Name)
 			}
 		}
-		if next.Nil() {
+		if page.Last {
 			break
 		}
-		after = []string{"AFTER", next.Text}
+		after = []string{"AFTER", page.Next}
 	}
 	all := largestFirst(folders)
 	if rest.LiveBytes+rest.HistoryBytes > 0 {

@@ -3,26 +3,21 @@ package keytree
 import (
 	"fmt"
 	"testing"
-
-	"kahuna/client"
 )
 
 func TestMeasureKeepsTheLargestOfManyFolders(t *testing.T) {
 	const pages, perPage = 12, 10_000
-	row := func(name string, bytes int64) client.Reply {
-		return client.Reply{Parts: []client.Reply{{Text: name}, {Int: 1}, {Int: bytes}, {Int: 1}}}
+	row := func(name string, bytes int64) Usage {
+		return Usage{Name: name, Keys: 1, LiveBytes: bytes, HistoryBytes: 1}
 	}
 	page := 0
-	folders, err := Measure("", "/", func(...string) (next client.Reply, rows []client.Reply, err error) {
+	folders, err := Measure("", "/", func([]string) (UsagePage, error) {
 		page++
+		var rows []Usage
 		for i := range perPage {
 			rows = append(rows, row(fmt.Sprint(page, "-", i, "/"), 1))
 		}
-		next.Kind = '$'
-		if page == pages {
-			next.Kind = '_'
-		}
-		return next, append(rows, row("large/", 100)), nil
+		return UsagePage{Rows: append(rows, row("large/", 100)), Last: page == pages}, nil
 	})
 	var total Usage
 	for _, f := range folders {
