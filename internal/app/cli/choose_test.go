@@ -61,7 +61,7 @@ func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
 		case "CLIENT", "SELECT":
 		case "HELLO":
 			greeted = true
-			if len(request.Parts) == 3 {
+			if request.Parts[len(request.Parts)-1].Text == "REPLYTIME" {
 				reply, delay = n.info, delay+n.infoTime
 			}
 		case "PING":
