@@ -1,12 +1,14 @@
 // Drives the console in Chromium. TestBrowser starts the cluster and passes its addresses.
 const assert = require("node:assert/strict");
 const { execFile } = require("node:child_process");
+const { readdir, rm } = require("node:fs/promises");
 const { promisify } = require("node:util");
 const { chromium } = require("playwright-core");
 
 const [executablePath, clusterJSON] = process.argv.slice(2);
 const nodes = JSON.parse(clusterJSON);
 const origin = `http://${nodes[0].admin}`;
+const stem = "kahuna-prod-eu-west-"; // of the nodes' names
 const markup = `<img src=x onerror="window.injected=1"><script>window.injected=1</script>`;
 
 async function redis(...args) {
@@ -34,6 +36,25 @@ async function submit(page, label, text) {
   await page.getByLabel(label, { exact: true }).fill(text);
   await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
 }
+
+/**
+ * Returns the time of a cluster timestamp as the console prints it.
+ * @param {import("playwright-core").Page} page
+ * @param {string} timestamp
+ * @returns {Promise<string>}
+ */
+async function printedTime(page, timestamp) {
+  await visit(page, `keys?asof=${timestamp}`);
+  return (await page.locator(".notice.past strong").innerText()).replace(" UTC", "");
+}
+
+/**
+ * Returns the text of the elements that are wider than their boxes.
+ * @param {import("playwright-core").Page} page
+ * @returns {Promise<string[]>}
+ */
+const overflowing = (page) =>
+  page.locator(".scroll, .wrapped, .lanes > span, td").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth + 1).map((e) => e.innerText));
 
 async function logIn(page, user, password) {
   await page.getByLabel("User").fill(user);
@@ -160,6 +181,10 @@ const steps = {
     await redis("SEQALTER", "altered", "MAX", "500");
     await see(page, '[data-label="Remaining"]', /^500$/);
     assert.match(await page.locator('[data-label="Values/s"]').innerText(), /^(0|measuring)$/);
+    await see(page, '[data-label="Values/s"]', /^0$/);
+    await redis("SEQSET", "altered", "400");
+    await see(page, '[data-label="Values/s"]', /^(?!0$)/);
+    assert.equal(await page.locator('[data-label="Values/s"]').innerText(), "measuring");
   },
 
   async "compare values, and read them in full"(page) {
@@ -221,6 +246,109 @@ const steps = {
     assert.equal(await page.locator(".tail tbody tr").count(), 60);
   },
 
+  async "see each event at its own time"(page) {
+    await redis("SET", "timed", "10");
+    await redis("SET", "timed", "20", "EX", "3600");
+    const [, written] = (await redis("KHISTORY", "timed")).split("\n");
+    const time = await printedTime(page, written);
+    await redis("EXPIRE", "timed", "7200");
+    await redis("SET", "timed", "20");
+    await visit(page, "keys/key?name=timed");
+    const second = page.locator(".version", { hasText: "Revision 2" });
+    assert.equal(await second.locator("h3 .muted").innerText(), time);
+    await second.getByRole("link", { name: "View as of this revision" }).click();
+    await see(page, ".version", /Revision 2.*You are viewing this revision/s);
+    assert.equal(await page.getByLabel("As of").inputValue(), time);
+    await submit(page, "As of", `${time} UTC`);
+    await see(page, ".notice.past", time);
+    await see(page, "#value pre", "20");
+
+    await visit(page, "keys/changes?prefix=timed&since=-1h");
+    assert.deepEqual(await page.locator('[data-label="Value"]').allInnerTexts(), ["20", "expiry time changed", "20", "10"]);
+    const start = await page.locator(".notice.past strong").innerText();
+    await fetches(page, 2);
+    assert.equal(await page.locator(".notice.past strong").innerText(), start);
+  },
+
+  async "go from an instance to its lease and its lock"(page) {
+    await redis("-r", "60", "LEASE", "GRANT", "600000");
+    const lease = await redis("LEASE", "GRANT", "600000");
+    await redis("KSET", "service/web-7", "up", "LEASE", lease);
+    await redis("LOCK", "web-leader", "web-7", "0", "LEASE", lease);
+    await visit(page, "keys?prefix=service/");
+    assert.equal(await page.getByRole("link", { name: "with its lease" }).getAttribute("href"), `/ui/locks/lease?id=${lease}`);
+    await page.getByRole("link", { name: "web-7" }).click();
+    await page.getByRole("link", { name: `lease ${lease}` }).click();
+    await page.getByRole("link", { name: "web-leader" }).click();
+    await page.getByRole("link", { name: "with its lease" }).click();
+    await page.getByRole("link", { name: "Leases" }).click();
+    await submit(page, "Name contains", "service/web ");
+    assert.deepEqual(await page.locator("#leases tbody th").allInnerTexts(), [lease]);
+    assert.doesNotMatch(await page.innerText("#leases"), /\d\d:\d\d/, "the time of a grant is not stored");
+    await page.getByRole("link", { name: "service/web-7" }).click();
+    await see(page, "#value pre", "up");
+  },
+
+  async "find a deletion by a part of the name"(page) {
+    await redis("SET", "flags/beta", "on");
+    await redis("DEL", "flags/beta");
+    await visit(page, "keys?q=beta");
+    await page.getByRole("link", { name: "changes of the last hour" }).click();
+    await see(page, ".tail tr", /flags\/beta.*deleted/s);
+    await submit(page, "Name contains", "gamma");
+    await see(page, ".empty:visible", /no later changes in database 0 to names that contain gamma|No match so far/);
+  },
+
+  async "see a stale mark after three missed updates"(page) {
+    // This context has a virtual clock, and timers that are not shortened.
+    const context = await page.context().browser().newContext({ storageState: await page.context().storageState() });
+    const frozen = await context.newPage();
+    await frozen.clock.install({ time: 0 });
+    await frozen.clock.pauseAt(3_600_000);
+    await visit(frozen, "");
+    await frozen.route(`${origin}/ui/`, () => {}); // The request gets no response.
+    const interval = Number(await frozen.locator("#live").getAttribute("data-refresh"));
+    await frozen.clock.runFor(2 * interval);
+    assert.equal(await frozen.locator("#stale").isVisible(), false);
+    await frozen.clock.runFor(interval);
+    assert.equal(await frozen.locator("body.stale #stale").isVisible(), true);
+    await context.close();
+  },
+
+  async "read what breaking a lock would do now"(page) {
+    const token = await redis("LOCK", "readers", "a", "600000", "SHARED");
+    await redis("LOCK", "readers", "b", "600000", "SHARED");
+    await visit(page, `locks/break?name=readers&owner=a&token=${token}`);
+    await see(page, ".dialog", "stays held by 1 other holder");
+    await redis("UNLOCK", "readers", "b");
+    await see(page, ".dialog", "becomes free");
+    const waiter = redis("LOCK", "readers", "c", "600000", "WAIT", "600000");
+    await see(page, ".dialog", "The next waiter acquires the lock");
+    await redis("UNLOCK", "readers", "a");
+    await waiter;
+    await see(page, ".dialog", "nothing to break");
+    assert.equal(await page.locator(".dialog button").count(), 0);
+  },
+
+  async "keep the login after a failed attempt"(page) {
+    await visit(page, "login");
+    await logIn(page, "default", "wrong");
+    await see(page, "main > :first-child", "password is wrong");
+    await visit(page, "keys");
+    await see(page, "h1", "Keys");
+  },
+
+  async "find a change in a long line, and page through it"(page) {
+    for (const digit of [1, 2]) await lua(`"SET", "long", "[" .. ("[0],"):rep(25000) .. "${digit}" .. (",[0]"):rep(25000) .. "]"`);
+    await visit(page, "keys/key?name=long&large=1");
+    await see(page, ".added mark", "2");
+    assert.ok((await page.locator(".diff").evaluate((diff) => diff.scrollHeight)) < 300);
+    await page.getByRole("link", { name: "Next page" }).click();
+    await see(page, "#value", "bytes 32,769 to 65,536 of 200,003 bytes");
+    await page.getByRole("link", { name: "Previous page" }).click();
+    await see(page, "#value", "bytes 1 to 32,768");
+  },
+
   async "show text as text, and find binary names"(page) {
     const text = "全角\u3000空白 می\u200cروم 👩\u200d💻 שלום\u200f a\u00a0b";
     await redis("SET", "text", text);
@@ -266,16 +394,37 @@ const steps = {
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, path);
     }
     await redis("BACKUP", "NOW");
-    await see(page, '#backups [data-label="State"]', "complete");
+    await see(page, '#backups [data-label="State"]', "written");
     await redis("LOCK", "narrow", "worker-7.build.example:6f1c2a9e-4b7d-4c1e-9a55-0d3e8f2b7c41", "600000");
-    for (const path of ["", "locks", "locks/lock?name=narrow", "locks/lock?name=deploy", "sequences", "operations", "partitions", "keys/changes?since=0"]) {
-      await page.goto(`${origin}/ui/${path}`);
-      const cut = await page.locator(".scroll, .wrapped").evaluateAll((all) => all.filter((e) => e.scrollWidth > e.clientWidth).length);
-      assert.equal(cut, 0, path);
+    const waiter = redis("LOCK", "narrow", "worker-8.build.example:6f1c2a9e-4b7d-4c1e-9a55", "600000", "WAIT", "600000");
+    await visit(page, "locks/lock?name=narrow");
+    await see(page, "#queue li", "worker-8");
+    const gap = await page.locator("#queue li").evaluate((li) => li.querySelector(".muted").getBoundingClientRect().left - li.querySelector(".name").getBoundingClientRect().right);
+    assert.ok(gap >= 8, "the waiter's name touches its waiting time");
+    for (const width of [1280, 360]) {
+      await page.setViewportSize({ width, height: 700 });
+      for (const path of ["", "locks", "locks/lock?name=narrow", "locks/lock?name=deploy", "locks/leases", "sequences", "operations", "partitions", "keys/changes?since=0"]) {
+        await visit(page, path);
+        assert.deepEqual(await overflowing(page), [], `${path} at ${width}`);
+      }
     }
+    const columns = await page.locator("td:visible").evaluateAll((all) => new Set(all.map((td) => td.getBoundingClientRect().left)).size);
+    assert.equal(columns, 2, "the cells of stacked rows are out of line");
+    await redis("LOCKBREAK", "narrow");
+    await waiter;
     await page.goto(`${origin}/ui/`);
     assert.ok((await page.locator("#nodes tbody tr").first().boundingBox()).y < 700, "the nodes are below the first screen");
     await page.setViewportSize({ width: 1280, height: 720 });
+  },
+
+  async "see that the file of a backup is gone"(page) {
+    for (const name of await readdir(nodes[0].backups)) await rm(`${nodes[0].backups}/${name}`, { recursive: true });
+    const writer = /-n(\d)$/m.exec(await redis("BACKUP", "LIST"))[1];
+    const tab = await page.context().newPage();
+    await tab.goto(`http://${nodes[writer - 1].admin}/ui/login?next=/ui/operations`);
+    await logIn(tab, "default", "root-secret");
+    await see(tab, '#backups [data-label="State"]', "file missing");
+    await tab.close();
   },
 
   async "use a limited user"(_, other) {
@@ -309,7 +458,7 @@ const steps = {
     await see(other, "main", /config\/ids|No match so far/);
     assert.doesNotMatch(await other.innerText("main"), /secret/);
     await redis("ACL", "DELUSER", "reader");
-    await other.getByRole("button", { name: "Log in" }).waitFor();
+    await see(other, ".dialog", "Your login has ended, because the user was disabled or deleted");
   },
 
   async "log out in a tab from an earlier login"(_, other) {
@@ -349,18 +498,28 @@ const steps = {
     assert.match(await page.locator(".verdict h1").evaluate((h1) => getComputedStyle(h1, "::before").content), /Was/);
     await page.unrouteAll();
     process.kill(nodes[2].pid, "SIGKILL");
-    await see(page, ".verdict", "1 of 3 nodes down: n3");
+    await see(page, ".verdict", `1 of 3 nodes down: ${stem}n3`);
     await see(page, "#nodes tr", /n3.*down/s);
-    await see(page, ".next-step", "Restart n3");
+    await see(page, ".next-step", `Restart ${stem}n3`);
     await see(page, ".legend", "load (degraded)");
     await see(page, ".events li", "n3 stopped responding");
+    assert.doesNotMatch(await page.locator("#other-nodes").textContent(), /-n3/);
+  },
+
+  async "try to drain a node that the cluster needs"(page) {
+    await visit(page, "operations");
+    await page.locator("#upgrade tr", { hasText: `${stem}n2` }).getByRole("link", { name: "Drain…" }).click();
+    await see(page, ".dialog .warn", "Stopping this node stops the cluster");
+    await page.getByRole("button", { name: "Drain the node" }).click();
+    await see(page, "main > :first-child", "cannot drain");
+    await visit(page, "");
   },
 
   async "lose the majority"(page, other) {
     process.kill(nodes[1].pid, "SIGKILL");
     await see(page, ".verdict h1", "unavailable");
     await see(page, ".stale-report", "n1 cannot reach a majority");
-    await see(page, ".next-step", "Start n2, n3");
+    await see(page, ".next-step", `Start ${stem}n2, ${stem}n3`);
     await see(page, ".chart.latency strong", /^(–|\d[\d.]*s)$/);
     assert.equal(await page.locator("#nodes tbody tr:last-child td.number").last().innerText(), "–");
     await other.goto(`${origin}/ui/`);
@@ -393,5 +552,5 @@ async function main() {
 
 main().catch((error) => {
   console.error(error);
-  process.exitCode = 1;
+  process.exit(1); // A command that still waits for a lock would keep the process running.
 });

@@ -25,9 +25,9 @@ func TestBrowser(t *testing.T) {
 	var join []string
 	backups := t.TempDir()
 	for i := 1; i <= 3; i++ {
-		n := start(t, append(join, "--node-name", fmt.Sprint("n", i), "--partitions", "4", "--requirepass", "root-secret",
+		n := start(t, append(join, "--node-name", fmt.Sprint("kahuna-prod-eu-west-n", i), "--partitions", "4", "--requirepass", "root-secret",
 			"--backup-target", backups)...)
-		nodes = append(nodes, map[string]any{"listen": n.Listen, "admin": n.Admin, "pid": n.PID()})
+		nodes = append(nodes, map[string]any{"listen": n.Listen, "admin": n.Admin, "pid": n.PID(), "backups": backups})
 		if join == nil {
 			join = []string{"--join", n.Peer}
 		}
