@@ -62,7 +62,7 @@ func (n stubNode) serve(c net.Conn, received func(greeted bool)) {
 		case "HELLO":
 			greeted = true
 			if request.Parts[len(request.Parts)-1].Text == "REPLYTIME" {
-				reply, delay = n.info, delay+n.infoTime
+				reply, delay = cmp.Or(n.info, infoOK), delay+n.infoTime
 			}
 		case "PING":
 			reply = "+PONG"
