@@ -130,8 +130,11 @@ func (c *Collector) enforceLimit(ctx context.Context) error {
 	if excess > 0 {
 		text = "the history exceeds history-bytes-max, but a snapshot hold or the ten-minute minimum keeps it; release holds, write less or add disk space"
 	}
-	c.deps.Logger.Warn().Int64("history_bytes", found).Int64("limit_bytes", limit).
-		Int64("safe_point_age_ms", ages.now.UnixMilli()-safe.UnixMilli()).Msg(text)
+	event := c.deps.Logger.Warn().Int64("history_bytes", found).Int64("limit_bytes", limit)
+	if safe != 0 { // A young cluster has no safe point.
+		event.Int64("safe_point_age_ms", ages.now.UnixMilli()-safe.UnixMilli())
+	}
+	event.Msg(text)
 	return nil
 }
 
