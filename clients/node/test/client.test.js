@@ -227,7 +227,7 @@ test("watch options", async () => {
   assert.deepEqual(await changes({ meta: true }), ["old false set null", "new false set old", "null true delete new"]);
 });
 
-test("many watches share a connection and a listener, outside their callers' context", async (t) => {
+test("many watches share a connection and add no listener, outside their callers' context", async (t) => {
   const name = randomUUID();
   const storage = new AsyncLocalStorage();
   const contexts = []; // one for each connection
@@ -245,7 +245,7 @@ test("many watches share a connection and a listener, outside their callers' con
   const watches = Array.from({ length: 1000 }, () => own.watch(name, { since, signal }));
   for (const value of ["before", "after"]) {
     const pages = Promise.all(watches.map((watch) => storage.run("caller", () => watch.next())));
-    assert.equal(getEventListeners(signal, "abort").length, 1);
+    assert.deepEqual(getEventListeners(signal, "abort"), []);
     await operator.call("CLIENT", "KILL", "USER", name);
     await client.set(name, value);
     assert((await pages).every((page) => page.value.changes[0].value === value));

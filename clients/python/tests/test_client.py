@@ -644,7 +644,7 @@ class Watches(unittest.TestCase):
         until(lambda: any(wanted <= set(line.split()) for line in operator("CLIENT", "LIST").decode().splitlines()))
 
     def wakeable_connection(self) -> ThreadConnection:
-        connection = ThreadConnection(Endpoint(redis.Redis, ADDR, {}), None, PATIENCE)
+        connection = ThreadConnection(self.client._core._pool.servers[0].endpoint, None, PATIENCE)
         self.addCleanup(connection.close)
         for _ in range(2):
             run_blocking(connection.call([[b"PING"]], PATIENCE, []))
@@ -865,7 +865,7 @@ class Watches(unittest.TestCase):
         def serve() -> None:
             with listener.accept()[0] as peer, peer.makefile("rb") as lines:
                 while (line := lines.readline()) != b"ECHO\r\n":
-                    if line in (b"PING\r\n", b"CLIENT\r\n"):
+                    if line in (b"PING\r\n", b"CLIENT\r\n", b"HELLO\r\n"):
                         peer.sendall(b"+OK\r\n")
                 peer.sendall(b"$%d\r\n%b\r\n" % (len(large), large))
 
