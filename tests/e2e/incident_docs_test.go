@@ -22,7 +22,7 @@ func TestDocumentedIncident(t *testing.T) {
 		}
 		return out
 	}
-	sh.Run(`kahuna cli CONFIG SET audit-prefixes config/; kahuna kv set config/db db1; kahuna kv set config/db2 db2; kahuna kv del config/db
+	sh.Run(`kahuna cli CONFIG SET audit-prefixes config/; kahuna kv set config/db db1; kahuna kv set config/db/replica db2; kahuna kv del config/db
 		head -c 100000 /dev/zero | kahuna kv set jobs/1; kahuna kv del jobs/1; kahuna kv set "$(printf 'odd\nname/k')" 1`)
 
 	who := docrun.Blocks(t, runbook, "Who changed this key?", 4)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kahuna/commands"
 	"kahuna/internal/cluster/backup/archive"
 	"kahuna/internal/cluster/gc"
 	"kahuna/internal/cluster/meta"
@@ -78,6 +79,9 @@ func addStoredSettings(values settings.Values, stored map[string][]byte) error {
 	return nil
 }
 
+// restoredSettings are the settings that do not depend on a cluster's machines.
+var restoredSettings = []string{eventsSetting, retentionSetting, sequenceSkipSetting, commands.AuditPrefixesSetting}
+
 // restoreSettings applies the settings of a backup that has been loaded with a sequence skip. The settings of
 // placement suit the machines of the old cluster, so it returns those that differ instead.
 func (k *kahunaNode) restoreSettings(ctx context.Context, skip uint64) (unapplied map[string]string, _ error) {
@@ -88,7 +92,7 @@ func (k *kahunaNode) restoreSettings(ctx context.Context, skip uint64) (unapplie
 	values[sequenceSkipSetting] = addSequenceSkip(values[sequenceSkipSetting], skip)
 	unapplied = map[string]string{}
 	for name, value := range values {
-		if name == eventsSetting || name == retentionSetting || name == sequenceSkipSetting {
+		if slices.Contains(restoredSettings, name) {
 			if err := k.settings.Set(ctx, name, value); err != nil {
 				return nil, fmt.Errorf("cannot restore %s = %q: %w", name, value, err)
 			}

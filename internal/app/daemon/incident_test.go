@@ -16,6 +16,7 @@ import (
 
 	"kahuna/internal/app/config"
 	"kahuna/internal/app/keytree"
+	"kahuna/internal/cluster/backup"
 	"kahuna/internal/cluster/clustertest"
 	"kahuna/internal/cluster/status/health"
 )
@@ -140,6 +141,17 @@ func TestAuditOfAWaitAndOfAWriteInDoubt(t *testing.T) {
 			if got := s.audited(name); !slices.Equal(got, []string{"SET a/x UNCERTAIN"}) {
 				t.Errorf("%s has the entries %q", name, got)
 			}
+		}
+	})
+}
+
+func TestAuditContinuesAfterARestore(t *testing.T) {
+	simulate(t, config.Default(), 1, func(s *simulated) {
+		s.expect(0, "OK", "CONFIG SET audit-prefixes a/")
+		s.restore(1, s.backUp(0), backup.LoadOptions{})
+		s.keep(1, "CLIENT SETNAME later", "SET a/x 1")
+		if got := s.audited("later"); !slices.Equal(got, []string{"SET a/x"}) {
+			t.Errorf("the restored cluster has the entries %q", got)
 		}
 	})
 }
