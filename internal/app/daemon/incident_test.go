@@ -46,6 +46,7 @@ func TestAuditOfKeys(t *testing.T) {
 		{"MSET a/#x 1 a/#y 2 other# 3;RENAME a/#x b:#z;DEL a/#x a/#y", "DEL a/#y,MSET a/#x,MSET a/#y,RENAME a/#x,RENAME b:#z"},
 		{"MULTI;SET a/#x 1;HSET a/#y f v;DEL a/#z;EXEC", "HSET a/#y,SET a/#x"},
 		{"MULTI;SET a/#x 1;COPY a/#x a/#y;PUBLISH c m;EXEC", "COPY a/#y,SET a/#x"},
+		{"MULTI;SET a/#x 1;COPY a/#x a/#y;LOCKASSERT lock# 1;EXEC", ""},
 		{"WATCH a/#x;SET a/#x 1;MULTI;DEL a/#x;EXEC", "SET a/#x"},
 		{"SET a/#x 1 PX 1;WATCH a/#x;UNWATCH", "SET a/#x"},
 		{"SET a/#y 1;" + script + ";" + script, "DEL a/#y,SET a/#x,SET a/#x,SET a/#y"},
