@@ -114,7 +114,7 @@ func TestAuditOfRepeatedAttempts(t *testing.T) {
 	})
 }
 
-func TestAuditOfAWaitAndOfAWriteInDoubt(t *testing.T) {
+func TestAuditOfAWait(t *testing.T) {
 	simulate(t, config.Default(), 3, func(s *simulated) {
 		leader := s.AwaitLeader(1)
 		admin, waiter := s.keep(leader, "CONFIG SET audit-prefixes a/"), s.keep((leader+1)%3, "CLIENT SETNAME waiter")
@@ -126,24 +126,22 @@ func TestAuditOfAWaitAndOfAWriteInDoubt(t *testing.T) {
 		if got := s.audited("waiter"); !slices.Equal(got, []string{"BLPOP a/y"}) {
 			t.Errorf("the waiter has the entries %q", got)
 		}
-
-		commands := map[string]string{"plain": "SET a/x 1", "exec": "MULTI;SET a/x 1;SET other 1;EXEC"}
-		writers := map[string]*pipeClient{}
-		for name := range commands {
-			writers[name] = s.keep(leader, "CLIENT SETNAME "+name)
-		}
-		s.Net.Isolate(clustertest.Address(leader))
-		defer s.Net.Heal()
-		for name, c := range writers {
-			waiting.Go(func() { c.try(strings.Split(commands[name], ";")...) })
-		}
-		waiting.Wait()
-		for name := range commands {
-			if got := s.audited(name); !slices.Equal(got, []string{"SET a/x UNCERTAIN"}) {
-				t.Errorf("%s has the entries %q", name, got)
-			}
-		}
 	})
+}
+
+func TestAuditOfAWriteInDoubt(t *testing.T) {
+	for _, commands := range []string{"SET a/x 1", "MULTI;SET a/x 1;SET other 1;EXEC"} {
+		simulate(t, config.Default(), 3, func(s *simulated) {
+			leader := s.AwaitLeader(1)
+			c := s.keep(leader, "CONFIG SET audit-prefixes a/", "CLIENT SETNAME writer", "SET other 0")
+			s.Net.Isolate(clustertest.Address(leader))
+			defer s.Net.Heal()
+			replies := c.try(strings.Split(commands, ";")...)
+			if got := s.audited("writer"); !slices.Equal(got, []string{"SET a/x UNCERTAIN"}) {
+				t.Errorf("%s got %q, and has the entries %q", commands, replies[len(replies)-1].Text, got)
+			}
+		})
+	}
 }
 
 func TestAuditContinuesAfterARestore(t *testing.T) {
