@@ -157,7 +157,7 @@ func TestFleetCosts(t *testing.T) {
 			f.costs(0, limits)
 			maps.Copy(limits, map[string]float64{"dial": 2.3, "TIMESTAMP": 2.3}) // Each lease tries another node once.
 			if !spread {                                                         // A pool with routes also suspects its leader once.
-				maps.Copy(limits, map[string]float64{"dial": 4.3, "CLIENT": 1.1, "CLUSTER": 2.1})
+				maps.Copy(limits, map[string]float64{"dial": 4.3, "CLIENT": 1.1, "HELLO": 1.1, "CLUSTER": 2.1})
 			}
 			f.costs(1500*time.Millisecond, limits)
 			limits["dial"] = 2
