@@ -38,5 +38,6 @@ func TestDocumentedIncident(t *testing.T) {
 	du := docrun.Blocks(t, runbook, "What fills the disk?", 2)
 	heading := strings.Join(strings.SplitAfter(du[1], "\n")[:2], "")
 	prints(du[0], "^"+regexp.QuoteMeta(heading)+` +0 +0 B +98 KiB  jobs/\n +1 .*  config/\n +1 .*odd\\nname/"?\n$`)
-	prints("kahuna kv du config/ --json", `^\{"estimate":true,"folder":"config/","history_bytes":[1-9]\d*,"keys":1,"live_bytes":[1-9]\d*\}\n$`)
+	prints("kahuna kv du config/ --json", `^\{"estimate":true,"folder":"config/","history_bytes":[1-9]\d*,"keys":0,"live_bytes":0\}\n`+
+		`\{"estimate":true,"folder":"config/db/","history_bytes":0,"keys":1,"live_bytes":[1-9]\d*\}\n$`)
 }
